@@ -20,6 +20,7 @@ import msgspec
 
 from cluster.ids import new_id
 from cluster.objects import EngineDescription, NodeDescription, Task, TaskStatus
+from cluster.objects.formats import NEWEST_FORMAT
 from cluster.protocol import messages
 from cluster.protocol.join import JoinRequest
 from cluster.protocol.usage import NodeUsage, TaskUsage
@@ -176,7 +177,9 @@ class Leader:
         """Let a worker with these engine labels join and open its session."""
         number = len(self.agents) + 1
         address, token = f"10.1.{number >> 8}.{number & 255}", self._cluster.root_ca.join_tokens.worker
-        joined = await self.core.authority.admit(JoinRequest(token=token, csr="", address=address))
+        joined = await self.core.authority.admit(
+            JoinRequest(token=token, csr="", address=address, format=NEWEST_FORMAT)
+        )
         return self._connect(joined.node_id, Role.WORKER, address, labels)
 
     def _connect(self, node_id: str, role: Role, address: str, labels: Mapping[str, str]) -> Agent:

@@ -19,6 +19,7 @@ import msgspec
 
 from cluster.errors import Unavailable
 from cluster.objects import EngineDescription, NodeDescription, TaskStatus
+from cluster.objects.formats import NEWEST_FORMAT
 from cluster.pki.identity import Identity, create_csr
 from cluster.pki.tls import client_context
 from cluster.protocol import peer_digests as peer_sums
@@ -245,7 +246,9 @@ class Holder:
         async def join_some(post: Post) -> None:
             for number in numbers:
                 key, csr = create_csr()
-                wanted = JoinRequest(token=self._token, csr=csr.decode(), address=_address(number))
+                wanted = JoinRequest(
+                    token=self._token, csr=csr.decode(), address=_address(number), format=NEWEST_FORMAT
+                )
                 answered = await post(self._manager, "/join", msgspec.json.encode(wanted))
                 while answered.status != 200:
                     await asyncio.sleep(1)

@@ -104,9 +104,7 @@ class MemoryChannel:
 class FakeAgent:
     """Opens a session, applies assignments, and reports what a test tells it to."""
 
-    def __init__(
-        self, dispatcher: Dispatcher, node_id: str, role: Role = Role.WORKER, *, diagnosis: bool = False
-    ) -> None:
+    def __init__(self, dispatcher: Dispatcher, node_id: str, role: Role = Role.WORKER) -> None:
         self.node_id = node_id
         self.channel = MemoryChannel()
         self.knows = Knowledge()
@@ -116,7 +114,6 @@ class FakeAgent:
         hello = Hello(
             description=NodeDescription(hostname=node_id),
             address=f"10.0.0.{int(node_id[-1])}:2377",
-            diagnosis=diagnosis,
         )
         self.say(hello)
         identity = PeerIdentity(node_id, role, "10.0.0.9")

@@ -83,8 +83,8 @@ class Cluster:
         spec = ClusterSpec(dispatcher=DispatcherConfig(heartbeat_period=SECOND))
         await self.put(StoredCluster(id="c", spec=spec))
 
-    async def agent(self, node_id: str, role: Role = Role.WORKER, *, diagnosis: bool = False) -> FakeAgent:
-        agent = FakeAgent(self.dispatcher, node_id, role, diagnosis=diagnosis)
+    async def agent(self, node_id: str, role: Role = Role.WORKER) -> FakeAgent:
+        agent = FakeAgent(self.dispatcher, node_id, role)
         self.agents.append(agent)
         await settle()
         agent.listen()

@@ -89,8 +89,8 @@ async def test_only_the_clusters_unused_certificates_go_even_with_acme_off(remov
     await put(removed, "acme._.apps.example", "*.apps.example", ours)
     await put(removed, "acme.mail.example", "mail.example", ours)
     staying = removed.secrets().keys() - {f"acme.{HOST}"}
-    for number in range(30):  # as the first releases stored them
-        await put(removed, f"acme.pr{number}.example", f"pr{number}.example", {})
+    for number in range(30):  # as the migration labels those of an unknown authority
+        await put(removed, f"acme.pr{number}.example", f"pr{number}.example", {DIRECTORY: ""})
     await removed.serve("web", "web.apps.example", tls="acme._.apps.example")
     container = ContainerSpec(image="mail", secrets=[SecretReference(secret_id="acme.mail.example")])
     mail = Service(id="mail", spec=ServiceSpec(name="mail", task_template=TaskSpec(container_spec=container)))

@@ -26,6 +26,7 @@ async def running(api: Api, name: str, number: int, node: str = "n1", **changes:
         status=TaskStatus(
             state=changes.pop("state", TaskState.RUNNING),
             error=changes.pop("error", ""),
+            reason=changes.pop("reason", ""),
             container=changes.pop("container", None),
         ),
         desired_state=TaskState.RUNNING,

@@ -133,9 +133,8 @@ async def test_a_label_without_effect_is_warned_of(api: Api) -> None:
 async def test_a_team_s_plan_has_the_warnings(api: Api) -> None:
     await two_teams(api)
     planned = await api.ok("POST", "/shoal/plan", {"Services": [service("a_web", **MISPLACED)]}, **ANN)
-    misplaced, of_old_node = planned["Warnings"]
+    (misplaced,) = planned["Warnings"]
     assert misplaced.startswith("service a_web: ")
-    assert of_old_node.startswith("service a_web is not isolated on node founder")
 
 
 async def with_secret(api: Api, **container: Any) -> Json:

@@ -17,7 +17,6 @@ OLGA = {CALLER: Caller("olga", UserRole.OPERATOR).header()}
 
 
 async def test_only_an_admin_names_or_sees_a_command(api: Api) -> None:
-    assert "upgrade founder" in (await api("POST", PATH, {"Address": "192.0.2.250"}))[1]["message"]
     wanted = {"Address": " 2001:DB8::0250 ", "Command": "route --token hush"}
     assert (await api("POST", PATH, wanted, **OLGA))[0] == 403
     assert await api.ok("POST", PATH, wanted) == {"Address": "2001:db8::250"}

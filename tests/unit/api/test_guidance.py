@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from cluster.seams import MILLISECOND, SECOND
+from cluster.seams import SECOND
 from manager.guidance import NO_LEADER, no_leader, warnings
 from manager.health import ClusterHealth, ManagerHealth, judge
 
@@ -103,7 +103,7 @@ def test_without_a_quorum_the_way_back_comes_first() -> None:
     ("changes", "words"),
     [
         ({"last_index": -5000}, "5100 entries behind"),
-        ({"sync_p99": 400 * MILLISECOND}, "400 ms to make a write durable"),
+        ({"slow_minutes": 5}, "over 250 ms to make a write durable"),
         ({"free_bytes": 100 << 20}, "100 MiB of disk space left"),
         ({"problem": "its disk is full"}, "its disk is full"),
         ({"certificate_expires": NOW + 5 * 3600 * SECOND}, "expires in 5 h"),

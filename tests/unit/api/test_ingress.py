@@ -114,7 +114,6 @@ async def test_each_node_has_a_state_and_a_reason(api: Api) -> None:
         "good": OPEN,
         "slow": NEW,
         "bare": replace(OPEN, http_trouble="there is no program haproxy"),
-        "old": NodeDescription(engine=EngineDescription(version="0.1.0")),
         "own": replace(OPEN, http_port=8080, own_http_ports=("http-port",)),
     }.items():
         await api.node(name, name, description=replace(description, hostname=name), spec=edge)
@@ -126,7 +125,6 @@ async def test_each_node_has_a_state_and_a_reason(api: Api) -> None:
         "good": ("serving", ""),
         "slow": ("starting", ""),
         "bare": ("failed", "there is no program haproxy"),
-        "old": ("failed", "Shoal 0.1.0 (d44a6e9) does not follow the cluster's settings: upgrade the node"),
         "own": ("serving", "its daemon's settings have http-port"),
         "lost": ("down", "the node is down"),
         "inner": ("off", "it does not meet node.labels.edge==1"),
@@ -137,7 +135,6 @@ async def test_each_node_has_a_state_and_a_reason(api: Api) -> None:
 async def test_the_nodes_access_logs_are_merged_by_time(api: Api) -> None:
     for name in ("a", "b", "silent"):
         await api.node(name, name, description=replace(OPEN, hostname=name))
-    await api.node("old", "old", description=NodeDescription(hostname="old", http_port=80))
     api.manager.agents.access_reports = {
         "a": NodeReport(access_log=('{"time":"1"}', '{"time":"3"}', '{"ti')),
         "b": NodeReport(access_log=('{"time":"2"}',)),
@@ -148,6 +145,6 @@ async def test_the_nodes_access_logs_are_merged_by_time(api: Api) -> None:
             {"time": "3", "node": "a"},
             {"time": "3", "lost": 1, "node": "a"},
         ],
-        "Unread": {"silent": "it does not answer", "old": "its version of Shoal keeps no access log"},
+        "Unread": {"silent": "it does not answer"},
     }
     assert (await api("GET", "/shoal/ingress/logs?node=nobody"))[0] == 404

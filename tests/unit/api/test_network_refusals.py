@@ -29,7 +29,6 @@ async def encrypting(api: Api, id: str, said: NodeEncryption) -> None:
 
 async def test_an_encrypted_network_that_no_node_can_have_is_refused_with_each_nodes_reason(api: Api) -> None:
     await encrypting(api, "bare", NodeEncryption(trouble=NO_WIREGUARD))
-    await encrypting(api, "old", NodeEncryption())
     status, problem = await create(api, "vault", encrypted="")
     assert status == 400
     said, reasons = problem["message"].split(" (", 1)
@@ -38,7 +37,6 @@ async def test_an_encrypted_network_that_no_node_can_have_is_refused_with_each_n
         f"an unencrypted network"
     )
     assert f"bare: {NO_WIREGUARD}; " in reasons
-    assert "old: an older version" in reasons
     await encrypting(api, "able", NodeEncryption(method="kernel"))
     assert (await create(api, "vault", encrypted=""))[0] == 201
 

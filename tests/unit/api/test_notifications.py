@@ -250,20 +250,12 @@ async def test_one_of_two_surviving_managers_tells_of_a_lost_quorum_and_its_retu
 
 
 @pytest.mark.parametrize("asked", [False, True])
-@pytest.mark.parametrize("release", ["today's", "earlier"])
-async def test_what_tasks_print_leaves_the_cluster_only_where_a_channel_asks(
-    api, told, asked, release, monkeypatch
-):
+async def test_what_tasks_print_leaves_the_cluster_only_where_a_channel_asks(api, told, asked):
     await api.ok("DELETE", f"{PATH}/b")
     await api.ok("POST", PATH, {"Name": "a", "URL": str(told.url("/a")), "IncludeOutput": asked})
     errors = {"crash": ("task: non-zero exit (1)", "")}
-    if release == "earlier":
-        errors["hook"] = ("hook x SECRET-argument: exit code 3: SECRET-hook", "")
-        dump = BackupRun(warnings=("dump of db: its command exited with code 1: SECRET-dump",))
-    else:  # whatever the wording
-        monkeypatch.setattr("manager.notifications.telling.without_output", str)
-        errors["hook"] = ("a hook ended with exit code 3", '`x SECRET-argument` wrote "SECRET-hook"')
-        dump = BackupRun(warnings=("dump of db: its command exited with code 1",), quotes=("SECRET-dump",))
+    errors["hook"] = ("a hook ended with exit code 3", '`x SECRET-argument` wrote "SECRET-hook"')
+    dump = BackupRun(warnings=("dump of db: its command exited with code 1",), quotes=("SECRET-dump",))
     ids, dump = {name: await api.service(name) for name in errors}, replace(dump, ended_at=told.clock.now())
 
     def fail(tx):

@@ -291,7 +291,11 @@ async def test_a_crash_loop_is_told_between_two_crashes_too(api: Api) -> None:
     await api.service("web")
     now = api.manager.clock.now()
     again = RestartHistory(count=3, streak=3)
-    failed = {"error": "task: non-zero exit (3)", "container": ContainerStatus(exit_code=3)}
+    failed = {
+        "error": "task: non-zero exit (3)",
+        "reason": "exit-code",
+        "container": ContainerStatus(exit_code=3),
+    }
     await running(api, "web", 1, state=TaskState.FAILED, **failed)
     await running(api, "web", 2, slot=1, restarts=again, running_at=now)
     api.manager.chunks = [

@@ -413,8 +413,9 @@ async def test_a_bind_source_is_doubted_until_a_task_has_found_it(api: Api) -> N
     await api.ok("POST", "/services/create", _mounting("old", bind, Mode=everywhere))
     await _become_real(api)
     tasks = {task.node_id: task for task in api.manager.store.view().all(Task)}
-    error = 'invalid mount config for type "bind": bind source path does not exist: /srv/site'
-    rejected = replace(tasks["b"], running_at=0, status=TaskStatus(state=TaskState.REJECTED, error=error))
+    rejected = replace(
+        tasks["b"], running_at=0, status=TaskStatus(state=TaskState.REJECTED, missing_path="/srv/site")
+    )
     await api.manager.store.update(lambda tx: tx.update(rejected))
     await api.manager.store.update(lambda tx: tx.delete(Task, tasks["c"].id))
     missing, unknown = (await _plan(api, Services=[_mounting("web", bind, Mode=everywhere)]))["Warnings"]

@@ -31,7 +31,7 @@ async def create(api: Api, body: dict[str, Any], who: dict[str, str]) -> tuple[i
 async def test_a_user_has_a_token_that_is_shown_once(api: Api) -> None:
     made = await api.ok("POST", "/shoal/users/create", {"Name": "ann", "Role": "Deployer", "Token": True})
     token = made["Token"]
-    (known,) = await api.ok("GET", "/internal/users")
+    (known,) = (await api.ok("GET", "/internal/users"))["users"]
     assert (known["name"], known["role"], known["token"]) == ("ann", "deployer", digest(token))
     (shown,) = await api.ok("GET", "/shoal/users")
     assert (shown["Name"], shown["Token"], shown["Stacks"]) == ("ann", True, [])
@@ -39,7 +39,7 @@ async def test_a_user_has_a_token_that_is_shown_once(api: Api) -> None:
     assert digest(token) not in str(await api.ok("GET", "/swarm"))
     other = (await api.ok("POST", "/shoal/users/ann/token"))["Token"]
     assert other != token
-    assert (await api.ok("GET", "/internal/users"))[0]["token"] == digest(other)
+    assert ((await api.ok("GET", "/internal/users"))["users"])[0]["token"] == digest(other)
     await api.ok("POST", "/shoal/users/ann/update", {"Role": "viewer", "Stacks": ["shop"]})
     assert (await api.ok("GET", "/shoal/users"))[0]["Stacks"] == ["shop"]
     await api.ok("DELETE", "/shoal/users/ann")
@@ -341,7 +341,6 @@ async def test_a_caller_that_can_t_be_read_is_nobody(api: Api) -> None:
 async def test_each_change_is_recorded_with_who_and_what(api: Api) -> None:
     who = {CALLER: Caller("ann", UserRole.ADMIN, address="192.0.2.7").header()}
     await api.ok("POST", "/services/create", service_body("web"), **who)
-    assert await api.ok("GET", "/shoal/audit") == []  # this manager has not said that it knows such records
     service = await api.ok("GET", "/services/web")
     changed = service["Spec"]
     changed["TaskTemplate"]["ContainerSpec"] |= {"Image": "nginx:2", "Env": ["PASSWORD=secret", "A=b"]}
@@ -351,7 +350,7 @@ async def test_each_change_is_recorded_with_who_and_what(api: Api) -> None:
     await api.ok("POST", "/shoal/users/create", {"Name": "bob", "Stacks": ["shop"], "Token": True}, **who)
     assert (await api("DELETE", "/services/web", **as_(UserRole.VIEWER)))[0] == 403
     await api.ok("DELETE", "/services/web", **who)
-    found = await api.ok("GET", "/shoal/audit")
+    _created, *found = await api.ok("GET", "/shoal/audit")
     assert [(each["Action"], each["Kind"], each["Name"]) for each in found] == [
         ("update", "service", "web"),
         ("create", "secret", "key"),

@@ -25,10 +25,12 @@ async def test_nodes_know_a_removed_user_as_one_who_may_do_nothing(api: Api) -> 
     for name in ("carl", "*"):
         await api.ok("POST", "/shoal/users/create", {"Name": name})
         await api.ok("DELETE", f"/shoal/users/{name}")
-    assert await api.ok("GET", "/internal/users") == [{"name": "carl", "role": "none", "removed": True}]
+    assert (await api.ok("GET", "/internal/users"))["users"] == [
+        {"name": "carl", "role": "none", "removed": True}
+    ]
     assert await api.ok("GET", "/shoal/users") == []
     await api.ok("POST", "/shoal/users/create", {"Name": "carl", "Role": "operator"})
-    assert [user["role"] for user in await api.ok("GET", "/internal/users")] == ["operator"]
+    assert [user["role"] for user in (await api.ok("GET", "/internal/users"))["users"]] == ["operator"]
 
 
 def test_the_latest_removed_names_are_remembered() -> None:

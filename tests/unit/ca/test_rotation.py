@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from cluster.engine_json import cluster_json, node_json
 from cluster.errors import Forbidden, InvalidArgument, Unauthorized, Unavailable
 from cluster.objects import Node
+from cluster.objects.formats import NEWEST_FORMAT
 from cluster.pki.identity import (
     Identity,
     ca_digest,
@@ -410,6 +411,7 @@ async def come_back(founded: Founded, former: Identity, token: str, key: bytes =
         token=token,
         csr=csr.decode(),
         address="10.0.0.2",
+        format=NEWEST_FORMAT,
         previous=former.certificate.decode(),
         proof=proof,
     )
@@ -432,7 +434,14 @@ async def test_a_node_comes_back_as_the_one_it_was(founded: Founded) -> None:
         await come_back(founded, foreign.identities["m1"], tokens.worker)
     with pytest.raises(Unauthorized, match="can't be read"):
         await founded.authority.admit(
-            JoinRequest(token=tokens.worker, csr="x", address="10.0.0.2", previous="y", proof="?")
+            JoinRequest(
+                token=tokens.worker,
+                csr="x",
+                address="10.0.0.2",
+                format=NEWEST_FORMAT,
+                previous="y",
+                proof="?",
+            )
         )
     await founded.store.update(lambda tx: tx.delete(Node, worker))
     with pytest.raises(Forbidden, match="any more"):

@@ -9,6 +9,7 @@ import pytest
 from msgspec.structs import replace
 
 from cluster.errors import Forbidden, Unavailable
+from cluster.objects.formats import NEWEST_FORMAT
 from cluster.pki.identity import (
     Identity,
     check_root_ca,
@@ -93,7 +94,7 @@ async def test_a_worker_comes_back_after_the_roots_end(leader):
     await leader.rotate()
     await leader.renew("m1")
     token, (key, csr) = leader.cluster.root_ca.join_tokens.worker, create_csr()
-    request = JoinRequest(token=token, csr=csr.decode(), address="10.0.0.2")
+    request = JoinRequest(token=token, csr=csr.decode(), address="10.0.0.2", format=NEWEST_FORMAT)
     proof = b64encode(prove(former.key, csr)).decode()
     answer = await leader.authority.admit(replace(request, previous=former.certificate.decode(), proof=proof))
     assert answer.node_id == former.peer.node_id

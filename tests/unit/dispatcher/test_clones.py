@@ -31,7 +31,7 @@ async def wait(cluster: Cluster, duration: int, answering: FakeAgent | None = No
         await cluster.clock.advance(POLL)
 
 
-@pytest.mark.parametrize(("instance", "address"), [("b", THERE), ("b", HERE), ("a", THERE), ("", THERE)])
+@pytest.mark.parametrize(("instance", "address"), [("b", THERE), ("b", HERE), ("a", THERE)])
 async def test_a_clone_is_refused(cluster: Cluster, instance: str, address: str) -> None:
     await cluster.nodes("n1")
     async with running(cluster):
@@ -43,7 +43,7 @@ async def test_a_clone_is_refused(cluster: Cluster, instance: str, address: str)
         assert not original.channel.closed
         assert not cluster.dispatcher.has_left("n1")
         assert cluster.get(Node, "n1").status.address == HERE
-        assert cluster.dispatcher.observed().clones == ({} if instance else {"n1": (THERE,)})
+        assert cluster.dispatcher.observed().clones == {}
 
 
 async def test_a_machine_moves_while_its_session_lingers(cluster: Cluster) -> None:

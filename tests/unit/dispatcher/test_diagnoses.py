@@ -50,7 +50,7 @@ async def ask(cluster: Cluster, asker: str = "") -> "asyncio.Task[ClusterDiagnos
 async def test_every_node_is_asked_about_the_others_and_answers_at_its_own_pace(cluster: Cluster) -> None:
     await cluster.nodes("n1", "n2", "n3")
     async with running(cluster):
-        agents = [await cluster.agent(id, diagnosis=True) for id in ("n1", "n2", "n3")]
+        agents = [await cluster.agent(id) for id in ("n1", "n2", "n3")]
         asking = await ask(cluster)
         questions = [begin(cluster, agent, ahead=at * SECOND) for at, agent in enumerate(agents)]
         assert questions[0].nodes == {"n2": "10.0.0.2", "n3": "10.0.0.3"}
@@ -69,12 +69,11 @@ async def test_every_node_is_asked_about_the_others_and_answers_at_its_own_pace(
         assert found.nodes[0].report == NodeReport(heard={"n2": 1500, "n3": 1500})
 
 
-async def test_a_silent_node_an_old_one_and_one_that_is_away_are_told_apart(cluster: Cluster) -> None:
-    await cluster.nodes("n1", "n2", "n3", "n4")
+async def test_a_silent_node_and_one_that_is_away_are_told_apart(cluster: Cluster) -> None:
+    await cluster.nodes("n1", "n2", "n4")
     async with running(cluster):
-        well = await cluster.agent("n1", diagnosis=True)
-        await cluster.agent("n2", diagnosis=True)
-        old = await cluster.agent("n3")
+        well = await cluster.agent("n1")
+        await cluster.agent("n2")
         asking = await ask(cluster)
         question = begin(cluster, well)
         assert question.nodes == {"n2": "10.0.0.2"}
@@ -83,9 +82,7 @@ async def test_a_silent_node_an_old_one_and_one_that_is_away_are_told_apart(clus
         assert not asking.done()
         await beat(cluster, SECOND)
         answers = {node.id: node.answer for node in asking.result().nodes}
-        assert answers == {"n1": "full", "n2": "silent", "n3": "old", "n4": "away"}
-        old.listen()
-        assert not [message for message in old.messages if isinstance(message, DiagnosisRequest)]
+        assert answers == {"n1": "full", "n2": "silent", "n4": "away"}
 
 
 async def take(agent: FakeAgent, step: int | None) -> None:
@@ -102,7 +99,7 @@ def allowed(agent: FakeAgent) -> int:
 async def test_each_step_waits_for_the_slowest_node(cluster: Cluster) -> None:
     await cluster.nodes("n1", "n2")
     async with running(cluster):
-        quick, slow = [await cluster.agent(id, diagnosis=True) for id in ("n1", "n2")]
+        quick, slow = [await cluster.agent(id) for id in ("n1", "n2")]
         asking = await ask(cluster)
         assert asked(quick).in_steps
         for step in (1, 2):
@@ -122,7 +119,7 @@ async def test_each_step_waits_for_the_slowest_node(cluster: Cluster) -> None:
 async def test_no_step_waits_for_a_node_that_will_not_take_it(cluster: Cluster, other: str) -> None:
     await cluster.nodes("n1", "n2")
     async with running(cluster):
-        one, two = [await cluster.agent(id, diagnosis=True) for id in ("n1", "n2")]
+        one, two = [await cluster.agent(id) for id in ("n1", "n2")]
         asking = await ask(cluster)
         await take(one, 1)
         assert not allowed(one)
@@ -140,7 +137,7 @@ async def test_no_step_waits_for_a_node_that_will_not_take_it(cluster: Cluster, 
 async def test_a_short_question_does_not_wait_for_a_silent_node(cluster: Cluster) -> None:
     await cluster.nodes("n1")
     async with running(cluster):
-        agent = await cluster.agent("n1", diagnosis=True)
+        agent = await cluster.agent("n1")
         asking = asyncio.create_task(cluster.dispatcher.diagnose(brief=True))
         await settle()
         assert not asked(agent).in_steps
@@ -154,7 +151,7 @@ async def test_one_node_follows_a_packet(cluster: Cluster) -> None:
     await cluster.nodes("n1", "n2")
     query = TraceQuery(source="web", destination="db:5432")
     async with running(cluster):
-        agents = [await cluster.agent(id, diagnosis=True) for id in ("n1", "n2")]
+        agents = [await cluster.agent(id) for id in ("n1", "n2")]
         asking = asyncio.create_task(cluster.dispatcher.trace("n2", query))
         await settle()
         question = begin(cluster, agents[1])
@@ -171,7 +168,7 @@ async def test_one_node_follows_a_packet(cluster: Cluster) -> None:
 async def test_a_node_that_never_ends_is_given_up(cluster: Cluster) -> None:
     await cluster.nodes("n1")
     async with running(cluster):
-        agent = await cluster.agent("n1", diagnosis=True)
+        agent = await cluster.agent("n1")
         asking = await ask(cluster)
         begin(cluster, agent)
         await beat(cluster, (HUNG_SECONDS - 1) * SECOND)
@@ -183,7 +180,7 @@ async def test_a_node_that_never_ends_is_given_up(cluster: Cluster) -> None:
 async def test_a_node_that_is_lost_meanwhile_is_not_waited_for(cluster: Cluster) -> None:
     await cluster.nodes("n1")
     async with running(cluster):
-        agent = await cluster.agent("n1", diagnosis=True)
+        agent = await cluster.agent("n1")
         asking = await ask(cluster)
         begin(cluster, agent)
         await settle()
@@ -195,12 +192,12 @@ async def test_a_node_that_is_lost_meanwhile_is_not_waited_for(cluster: Cluster)
 async def test_a_node_that_has_a_new_session_meanwhile_is_not_away(cluster: Cluster) -> None:
     await cluster.nodes("n1", "n2")
     async with running(cluster):
-        one, two = [await cluster.agent(id, diagnosis=True) for id in ("n1", "n2")]
+        one, two = [await cluster.agent(id) for id in ("n1", "n2")]
         asking = await ask(cluster)
         begin(cluster, one)
         await settle()
         one.drop()
-        await cluster.agent("n1", diagnosis=True)
+        await cluster.agent("n1")
         report(two, begin(cluster, two))
         await settle()
         assert [node.answer for node in asking.result().nodes] == ["part", "full"]
@@ -209,7 +206,7 @@ async def test_a_node_that_has_a_new_session_meanwhile_is_not_away(cluster: Clus
 async def test_a_worker_learns_of_its_own_ways_only(cluster: Cluster) -> None:
     await cluster.nodes("n1", "n2", "n3")
     async with running(cluster):
-        agents = [await cluster.agent(id, diagnosis=True) for id in ("n1", "n2", "n3")]
+        agents = [await cluster.agent(id) for id in ("n1", "n2", "n3")]
         asking = await ask(cluster, "n2")
         questions = [begin(cluster, agent) for agent in agents]
         assert [sorted(question.nodes) for question in questions] == [["n2"], ["n1", "n3"], ["n2"]]
@@ -223,7 +220,7 @@ async def test_a_worker_learns_of_its_own_ways_only(cluster: Cluster) -> None:
 async def test_two_who_ask_at_once_get_one_answer(cluster: Cluster) -> None:
     await cluster.nodes("n1")
     async with running(cluster):
-        agent = await cluster.agent("n1", diagnosis=True)
+        agent = await cluster.agent("n1")
         one, other = await ask(cluster), await ask(cluster)
         one.cancel()  # whoever asked may go away
         report(agent, begin(cluster, agent))
@@ -242,12 +239,12 @@ async def test_a_manager_that_does_not_lead_cannot_ask(cluster: Cluster) -> None
 async def test_a_manager_that_was_just_elected_waits_for_the_nodes_to_come(cluster: Cluster) -> None:
     await cluster.nodes("n1")
     async with running(cluster):
-        await cluster.agent("n1", diagnosis=True)
+        await cluster.agent("n1")
     cluster.agents.clear()
     asking = await ask(cluster)
     async with running(cluster):
         await cluster.clock.advance(SECOND)
-        agent = await cluster.agent("n1", diagnosis=True)
+        agent = await cluster.agent("n1")
         await cluster.clock.advance(SECOND // 5)
         report(agent, begin(cluster, agent))
         await settle()
@@ -257,7 +254,7 @@ async def test_a_manager_that_was_just_elected_waits_for_the_nodes_to_come(clust
 async def test_who_asks_a_leader_that_is_replaced_is_told_to_ask_again(cluster: Cluster) -> None:
     await cluster.nodes("n1")
     async with running(cluster):
-        await cluster.agent("n1", diagnosis=True)
+        await cluster.agent("n1")
         asking = await ask(cluster)
     await settle()
     with pytest.raises(Unavailable, match="ask again"):

@@ -37,7 +37,7 @@ async def say(agent: FakeAgent, reason: str) -> None:
 async def test_the_others_are_asked_for_a_lost_node(cluster: Cluster) -> None:
     await cluster.nodes("n1", "n2", "n3")
     async with running(cluster):
-        agents = [await cluster.agent(id, diagnosis=True) for id in ("n1", "n2")]
+        agents = [await cluster.agent(id) for id in ("n1", "n2")]
         await lose(cluster, "n3")
         assert cluster.dispatcher.observed().reached == {}
         await settle()
@@ -52,8 +52,8 @@ async def test_the_others_are_asked_for_a_lost_node(cluster: Cluster) -> None:
 async def test_nobody_is_asked_unless_somebody_looks_and_a_node_is_lost(cluster: Cluster) -> None:
     await cluster.nodes("n1", "n2")
     async with running(cluster):
-        agent = await cluster.agent("n1", diagnosis=True)
-        await cluster.agent("n2", diagnosis=True)
+        agent = await cluster.agent("n1")
+        await cluster.agent("n2")
         cluster.dispatcher.observed()
         await settle()
         assert questions(agent) == []
@@ -65,7 +65,7 @@ async def test_nobody_is_asked_unless_somebody_looks_and_a_node_is_lost(cluster:
 async def test_an_answer_is_renewed_and_an_old_one_forgotten(cluster: Cluster) -> None:
     await cluster.nodes("n1", "n2")
     async with running(cluster):
-        agent = await cluster.agent("n1", diagnosis=True)
+        agent = await cluster.agent("n1")
         await lose(cluster, "n2")
         cluster.dispatcher.observed()
         await settle()

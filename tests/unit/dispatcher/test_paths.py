@@ -26,7 +26,7 @@ async def test_a_loss_is_told_when_it_is_there_twice(
 ) -> None:
     await cluster.nodes("n1", "n2", "n3")
     async with running(cluster):
-        agents = [await cluster.agent(id, diagnosis=True) for id in ("n1", "n2", "n3")]
+        agents = [await cluster.agent(id) for id in ("n1", "n2", "n3")]
         assert cluster.dispatcher.observed().lost_ways == set()
         await answer(agents, "n1")
         assert cluster.dispatcher.observed().lost_ways == set()

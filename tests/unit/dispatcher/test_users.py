@@ -4,22 +4,12 @@ from msgspec.structs import replace
 
 from cluster.objects import Cluster as ClusterObject
 from cluster.objects import User
-from cluster.protocol.messages import Hello, UsersChanged, UsersSeen
+from cluster.protocol.messages import UsersChanged, UsersSeen
 from manager.dispatcher.queries.users import latest_uses
 from tests.fakes.agent import FakeAgent
 from tests.fakes.dispatching import Cluster, running
 
 ANN = User(name="ann", role="admin")
-
-
-def newer(cluster: Cluster, node_id: str) -> FakeAgent:
-    """Return an agent that says that it takes users."""
-    agent = FakeAgent(cluster.dispatcher, node_id)
-    hello = agent.channel.to_manager.get_nowait()
-    assert isinstance(hello, Hello)
-    agent.say(replace(hello, users=True))
-    cluster.agents.append(agent)
-    return agent
 
 
 def told(agent: FakeAgent) -> list[list[tuple[str, str]]]:
@@ -31,21 +21,20 @@ async def test_nodes_hear_of_each_change_without_asking(cluster: Cluster) -> Non
     await cluster.nodes("n1", "n2")
     await cluster.put(ClusterObject(id="c", users=(ANN,)))
     async with running(cluster):
-        agent, older = newer(cluster, "n1"), await cluster.agent("n2")
+        agent = await cluster.agent("n1")
         await cluster.talk()
         assert told(agent) == [[("ann", "admin")]]
         for change in ({"users": (ANN,), "subnet_size": 25}, {"removed_users": ("ann",)}):
             await cluster.put(replace(ClusterObject(id="c"), **change))
             await cluster.talk()
         assert told(agent) == [[("ann", "admin")], [("ann", "none")]]
-        assert told(older) == []
 
 
 async def test_uses_come_from_all_nodes_and_cost_no_write(cluster: Cluster) -> None:
     await cluster.nodes("n1", "n2")
     await cluster.put(ClusterObject(id="c", users=(ANN,)))
     async with running(cluster):
-        one, two = newer(cluster, "n1"), newer(cluster, "n2")
+        one, two = await cluster.agent("n1"), await cluster.agent("n2")
         await cluster.talk()
         index, now = cluster.store.view().index, cluster.clock.now()
         one.say(UsersSeen(times={"ann": now - 1, "nobody": now}))

@@ -25,7 +25,7 @@ import cluster.extensions
 cluster.extensions.__path__.append(sys.argv[1])
 
 from cluster.extensions import registry
-from shoal.cli import service
+from shoal.commands.services import service
 from tests.reference import labels
 from tests.unit.extensions import answers
 

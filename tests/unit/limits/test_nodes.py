@@ -123,7 +123,7 @@ async def test_the_nodes_that_are_probed_at_a_join() -> None:
     cluster, names = Cluster(), [f"n{number}" for number in range(22)]
     await cluster.nodes(*names)
     async with running(cluster):
-        agents = [await cluster.agent(name, diagnosis=True) for name in names]
+        agents = [await cluster.agent(name) for name in names]
         asking = asyncio.create_task(cluster.dispatcher.diagnose("n0", brief=True))
         await settle()
         agents[0].listen()

@@ -84,7 +84,6 @@ async def test_each_fault_of_a_manager_is_one_message_that_outlasts_a_restart(
     [
         {"last_index": 1, "age": SECOND},
         {"sync_p99": 5 * SECOND, "slow_minutes": 1},
-        {"sync_p99": 5 * SECOND, "slow_minutes": None},
     ],
 )
 async def test_a_burst_of_writes_or_one_slow_sync_is_no_problem(changes: dict[str, Any]) -> None:

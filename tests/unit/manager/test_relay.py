@@ -15,7 +15,7 @@ from cluster.seams import SystemClock
 from cluster.spec import ClusterSpec
 from manager.api.app import errors
 from manager.ca.authority import first_identity, found_cluster
-from manager.rpc.leader import LeaderClient, served_everywhere
+from manager.rpc.leader import LeaderClient
 
 
 class Relay(LeaderClient):
@@ -56,18 +56,6 @@ async def test_a_stream_ends_when_another_manager_leads() -> None:
             with pytest.raises(aiohttp.ClientPayloadError):
                 await asyncio.wait_for(answer.content.read(), timeout=5)
         released.set()
-
-
-@pytest.mark.parametrize(
-    ("asked", "forwarded"),
-    [
-        ("/v1.55/services/create", "/services/create"),
-        ("/v1.50/tasks?filters=x", "/v1.50/tasks?filters=x"),
-        ("/networks/v1.55", "/networks/v1.55"),
-    ],
-)
-def test_a_leader_of_an_earlier_release_understands_newer_clients(asked: str, forwarded: str) -> None:
-    assert served_everywhere(asked) == forwarded
 
 
 @pytest.mark.parametrize("method", ["GET", "POST"])

@@ -87,7 +87,7 @@ def test_the_first_format_s_privileges_are_removed_and_reported():
     view = migrated(state(*privileged("web"), format=0))
     web, task = view.get(Service, "web"), view.get(Task, "web")
     assert [web.spec.labels, web.previous_spec.labels, task.service_labels] == [HARMLESS] * 3
-    assert not dirty(web, task)
+    assert not dirty(web, task, None)
     (record,) = view.all(AuditRecord)
     assert record.name == "web"
     assert "shoal.container.privileged" in record.differences[-1]
@@ -182,7 +182,9 @@ def test_a_task_s_sentences_become_fields(old, new):
 def test_the_sentences_of_services_and_channels_become_fields_without_output():
     update = UpdateStatus(state=UpdateState.ROLLBACK_STARTED, message='update rolled back; it wrote "pw"')
     job = JobStatus(missed=JobProblem(cause="the run before it had not ended"))
-    channel = Channel(name="ops", url="", told=(Told(key="k", text='it failed; it wrote "pw"'),))
+    channel = Channel(
+        name="ops", type="webhook", url="", told=(Told(key="k", text='it failed; it wrote "pw"'),)
+    )
     view = migrated(state(service(update_status=update, job_status=job), channels=(channel,)))
     web = view.get(Service, "web")
     assert (web.update_status.automatic, web.job_status.missed.overlap) == (True, True)
