@@ -57,7 +57,7 @@ networks: {{default: {{attachable: true}}}}
 DEPLOY = ("deploy", "--yes", "--resolve-image", "never", "-p", "shop")
 # With a single attempt, every query that is lost fails a lookup.
 ASKING = ("--network", "shop_default", "--dns", CLIENT_ADDRESS, "--dns-option=attempts:1")
-NAMES = ("web", "tasks.web", ".example.com")
+NAMES = ("web", "tasks.shop_web", ".example.com")
 
 
 @pytest.fixture
