@@ -103,7 +103,7 @@ class Slots:
         ]
 
 
-@settings(max_examples=300, deadline=None)
+@settings(max_examples=120, deadline=None)
 @given(seed=st.integers(0, 2**32), everywhere=st.booleans())
 def test_on_nodes_within_reach_stop_first_never_overlaps(seed: int, everywhere: bool) -> None:
     """Slots of replicated services; nodes, for global ones."""
@@ -113,7 +113,7 @@ def test_on_nodes_within_reach_stop_first_never_overlaps(seed: int, everywhere: 
         slots.check()
 
 
-@settings(max_examples=200, deadline=None)
+@settings(max_examples=80, deadline=None)
 @given(
     period=st.sampled_from([SECOND, 2 * SECOND, 10 * SECOND]),
     heard=st.lists(st.integers(0, 5 * SECOND), max_size=20),

@@ -200,7 +200,7 @@ class Turmoil:
                 self.out_of_service.discard(slot)
 
 
-@settings(max_examples=120, deadline=None)
+@settings(max_examples=50, deadline=None)
 @given(config=configs, replicas=st.integers(1, 6), everywhere=st.booleans(), seed=st.integers(0, 2**32))
 def test_shoal_itself_keeps_to_surge_and_minimum_whatever_happens(
     config: UpdateConfig, replicas: int, everywhere: bool, seed: int

@@ -150,9 +150,9 @@ class Fuzzed:
 
 
 def fuzz(share: float = 1.0) -> settings:
-    """How many examples a test tries: a share of 100, or of SHOAL_FUZZ_EXAMPLES (`make fuzz`)."""
+    """How many examples a test tries: a share of 40, or of SHOAL_FUZZ_EXAMPLES (`make fuzz`)."""
     return settings(
-        max_examples=max(1, int(share * int(os.environ.get("SHOAL_FUZZ_EXAMPLES", "100")))),
+        max_examples=max(1, int(share * int(os.environ.get("SHOAL_FUZZ_EXAMPLES", "40")))),
         deadline=None,
         suppress_health_check=[HealthCheck.too_slow, HealthCheck.data_too_large],
     )

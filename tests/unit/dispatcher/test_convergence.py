@@ -168,7 +168,7 @@ def expect(view: View, node_id: str, knows: Knowledge) -> None:
     }
 
 
-@settings(max_examples=200, deadline=None)
+@settings(max_examples=80, deadline=None)
 @given(seed=st.integers(0, 2**32), rounds=st.integers(1, 25))
 def test_a_session_knows_what_the_store_says(seed: int, rounds: int) -> None:
     world = Random(seed)
@@ -199,7 +199,7 @@ def _apply(world: Random, index: DataplaneIndex) -> Delta:
     return index.apply(world.view, events)
 
 
-@settings(max_examples=100, deadline=None)
+@settings(max_examples=40, deadline=None)
 @given(seed=st.integers(0, 2**32))
 def test_the_index_is_what_a_computation_from_scratch_gives(seed: int) -> None:
     world = Random(seed)

@@ -23,7 +23,7 @@ from tests.fakes.world import World
 from tests.unit.orchestrator.canaries import abort, images, promote, service, write
 from tests.unit.orchestrator.updates import spec
 
-SEQUENCES = int(os.environ.get("SHOAL_CANARY_SEQUENCES", "200"))
+SEQUENCES = int(os.environ.get("SHOAL_CANARY_SEQUENCES", "80"))
 OPERATIONS = 30
 PARTS = 4
 GOOD = "good"

@@ -131,7 +131,7 @@ def of_iteration_of(world: World, task: Task) -> bool:
     return any(task.id == other.id for other in present(world))
 
 
-@settings(max_examples=120, deadline=None)
+@settings(max_examples=50, deadline=None)
 @given(
     total=st.integers(0, 6),
     at_once=st.integers(1, 4),

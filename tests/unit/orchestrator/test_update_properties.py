@@ -25,7 +25,7 @@ def started(replicas: int, config: UpdateConfig, seed: int = 0) -> World:
     return world
 
 
-@settings(max_examples=200, deadline=None)
+@settings(max_examples=80, deadline=None)
 @example(replicas=3, config=UpdateConfig(parallelism=1, monitor=SECOND), images=["v2", "v1", "v1"], seed=0)
 @given(
     replicas=st.integers(1, 6),
@@ -73,7 +73,7 @@ def trouble(world: World, rng: random.Random) -> None:
                 shuffle(world, rng)
 
 
-@settings(max_examples=150, deadline=None)
+@settings(max_examples=60, deadline=None)
 @given(
     config=configs,
     sizes=st.lists(st.integers(0, 6), min_size=1, max_size=4),

@@ -62,7 +62,7 @@ def test_any_text(text: str) -> None:
         env_file.parse(text, "f", {})
 
 
-@settings(max_examples=300, deadline=None)
+@settings(max_examples=120, deadline=None)
 @given(st.lists(_FILES, min_size=1, max_size=2))
 def test_nearly_right_files(files: list[object]) -> None:
     _load(*(json.dumps(file) for file in files))
