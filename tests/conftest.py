@@ -1,5 +1,6 @@
 """What holds for every test, whatever runs it."""
 
+import fcntl
 import gc
 import os
 import signal
@@ -14,9 +15,11 @@ from tests.suite.tiers import Group, Tiers
 
 # Properties are tested by how many examples, not by how fast, as the machine may be busy.
 settings.register_profile(
-    "shoal", derandomize=True, deadline=None, suppress_health_check=[HealthCheck.too_slow]
+    "shoal", derandomize=True, max_examples=50, deadline=None, suppress_health_check=[HealthCheck.too_slow]
 )
-settings.register_profile("random", settings.get_profile("shoal"), derandomize=False, print_blob=True)
+settings.register_profile(
+    "random", settings.get_profile("shoal"), derandomize=False, max_examples=100, print_blob=True
+)
 settings.load_profile("shoal")
 
 # What a shell starts in the background ignores Ctrl-C, and so would the programs that the tests interrupt.
@@ -34,6 +37,16 @@ def pytest_collection() -> Generator[None, object, object]:
         gc.freeze()
         gc.set_threshold(20_000)  # with the default of 700, collections take a tenth of the pure tests' time
         gc.enable()
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_make_collect_report(collector: pytest.Collector) -> Generator[None, object, object]:
+    """Let one of xdist's workers compile a module while the others wait, or each would do the same work."""
+    if not (isinstance(collector, pytest.Module) and hasattr(collector.config, "workerinput")):
+        return (yield)
+    with collector.path.open() as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        return (yield)
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:

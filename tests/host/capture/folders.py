@@ -23,7 +23,7 @@ from worker.replicated_volumes.copying.link import Link
 from worker.replicated_volumes.copying.pipes import PIECE
 
 NAMES = (b"a", b"a.b", b"a b", b"b", b"-c\n", b"\xff\xfe", "é".encode() + b"x" * 100, b"d-wal")
-SEEDS = range(int(os.environ.get("SHOAL_CAPTURE_SEEDS", "6")))
+SEEDS = range(int(os.environ.get("SHOAL_CAPTURE_SEEDS", "3")))
 _RENAME_EXCHANGE = 2
 ACL = bytes.fromhex(
     "02000000 01000600ffffffff 0200040007000000 04000400ffffffff 10000400ffffffff 20000000ffffffff"

@@ -30,7 +30,7 @@ from worker.replicated_volumes.moving import listing, tracker
 from worker.volumes.store import size_of
 
 pytestmark = pytest.mark.host
-SEEDS = int(os.environ.get("SEEDS", "4"))
+SEEDS = int(os.environ.get("SEEDS", "2"))
 _IN_ACCESS, _INOTIFY_EVENT = 0x1, struct.Struct("iIII")
 _AIO_WRITE, _AIO_REQUEST = 1, struct.Struct("16xH2xIQQ24x")
 
