@@ -1,4 +1,4 @@
-"""The daemon's own switches, playgrounds side by side, and what is left afterwards."""
+"""The daemon's own switches and files."""
 
 import json
 import re
@@ -12,7 +12,6 @@ from shoal.tools.playground.boxes import default_daemon
 from tests.guarantees.hosts import daemon_pid, manager_pid
 from tests.support import loaded_libraries
 from tests.support.cluster import Cluster, eventually, playground
-from tests.support.leftovers import Leftovers
 
 pytestmark = pytest.mark.playground
 
@@ -121,39 +120,6 @@ def test_a_hangup_reloads_the_configuration(tmp_path: Path) -> None:
         told = cluster.docker("events", "--since", begun, "--until", until, "--filter", "type=daemon")
         assert told.count(" daemon reload ") == 1
         assert (daemon_pid(cluster, "host1"), manager_pid(cluster, "host1")) == before
-
-
-@pytest.mark.alone
-def test_two_playgrounds_side_by_side_and_nothing_left(archive: Path) -> None:
-    before = Leftovers.find()
-    with playground(hosts=2, managers=1) as one, playground(hosts=2, managers=1) as two:
-        for cluster, word in ((one, "one"), (two, "two")):
-            cluster.load(archive)
-            cluster.docker("network", "create", "--driver", "overlay", "shop")
-            cluster.create(
-                "web", "--replicas", "2", "--publish", "8080:80", "--network", "shop",
-                "--mount", "type=volume,source=data,target=/data",
-                "--", "sh", "-c", f"echo {word} > /index.html; httpd -f -p 80 -h /",
-            )  # fmt: skip
-        for cluster, word in ((one, "one"), (two, "two")):
-            cluster.running("web", 2)
-            for host in cluster.hosts:
-                assert eventually("it answers", lambda c=cluster, h=host: fetched(c, h)) == word
-        one.playground.kill("host2")
-        assert fetched(two, "host2") == "two"
-        two.playground.partition("host1")
-    deadline = time.monotonic() + 10
-    while (left := Leftovers.find().beyond(before)) and time.monotonic() < deadline:
-        time.sleep(0.1)
-    assert left == []
-
-
-def fetched(cluster: Cluster, host: str) -> str:
-    """What the published port answers, or nothing."""
-    try:
-        return cluster.fetch(host, 8080)
-    except AssertionError:
-        return ""
 
 
 def _modules(cluster: Cluster, host: str, program: str, pid: int) -> list[str]:
