@@ -126,7 +126,7 @@ class Survey(msgspec.Struct, frozen=True):
     volumes: tuple[VolumeSource, ...] = ()
     claimed: tuple[ClaimedData, ...] = ()
     allows_layers: bool = False
-    """All nodes can capture volumes, and no version that can't read layers will come back."""
+    """The managers always set it, as a node of 0.5.0 stores no layers without it."""
 
 
 class OtherData(msgspec.Struct, frozen=True):

@@ -23,7 +23,7 @@ from cluster.errors import ShoalError, Unauthorized, Unavailable
 from cluster.files import sync_directory
 from cluster.pki.identity import Identity, Peer
 from cluster.pki.tls import load_chain
-from cluster.protocol.membership import Membership as Membership
+from cluster.protocol.membership import Membership
 from cluster.protocol.messages import ManagerAddress
 from cluster.states import Role
 from cluster.system.state_files import (

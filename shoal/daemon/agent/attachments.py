@@ -20,12 +20,13 @@ from cluster.protocol.attachments import (
     KeepRequest,
     Kept,
 )
+from cluster.protocol.membership import Membership
 from cluster.seams import SECOND, Clock
 from cluster.values.container_ids import SHORT_ID_LENGTH
 from netplane.errors import NetworkNotFound
 from shoal.daemon.manager.client import Managers
 from shoal.daemon.manager.proxy import RemoteError
-from shoal.daemon.membership import Membership, MembershipStore
+from shoal.daemon.membership import MembershipStore
 from worker.containers.record import record_of
 from worker.endpoints import EndpointIPAMConfig, EndpointSettings, disconnect_running
 from worker.engine import Engine

@@ -26,6 +26,7 @@ from cluster.protocol.diagnosis import (
     NodeReport,
     TraceQuery,
 )
+from cluster.protocol.membership import Membership
 from cluster.protocol.messages import DiagnosisRequest, ManagerAddress
 from cluster.system import oom_scores
 from manager.rpc.join import posting
@@ -33,7 +34,7 @@ from netplane.errors import NetworkError
 from netplane.plane import NetPlane
 from shoal.daemon.agent.postgres_files import postgres_report
 from shoal.daemon.manager.proxy import ManagerProxy
-from shoal.daemon.membership import Membership, MembershipStore
+from shoal.daemon.membership import MembershipStore
 from worker.api.http import add_route, answer
 from worker.images.store import ImageStore
 from worker.volumes.foreign import probed

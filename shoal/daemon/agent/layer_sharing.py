@@ -18,10 +18,11 @@ from cluster.errors import InvalidArgument, NotFound, ShoalError
 from cluster.pki.identity import Identity
 from cluster.pki.tls import client_context
 from cluster.protocol.layers import ClaimAnswer, LayerClaim, LayerEnd, LayerRequest, LayerSource
+from cluster.protocol.membership import Membership
 from cluster.seams import SECOND, Clock
 from shoal.daemon.agent.node_port import NodePort
 from shoal.daemon.manager.client import Managers
-from shoal.daemon.membership import Membership, MembershipStore
+from shoal.daemon.membership import MembershipStore
 from worker.images.distribution.transport import HttpResponse, Response, translated
 from worker.images.errors import TransportError
 from worker.images.store import ImageStore

@@ -11,9 +11,10 @@ from cluster.cancellation import race
 from cluster.errors import ShoalError
 from cluster.pki.identity import Peer
 from cluster.pki.tls import server_context
+from cluster.protocol.membership import Membership
 from cluster.seams import SECOND, Clock
 from manager.rpc.peers import require_node
-from shoal.daemon.membership import Membership, MembershipStore
+from shoal.daemon.membership import MembershipStore
 from worker.api.http import errors_middleware
 
 log = logging.getLogger("shoal.daemon.nodes")

@@ -14,6 +14,7 @@ from cluster.objects import NodeDescription, NodeSubnet, Task, TaskStatus
 from cluster.objects.node import MissingAddress
 from cluster.objects.replicated_volume import SYNC_VOLUMES
 from cluster.protocol.dataplane import NetworkRecord
+from cluster.protocol.membership import Membership
 from cluster.protocol.messages import IdentityTaken, ManagerAddress, TunnelWanted, UsageRequest
 from cluster.protocol.usage import NodeUsage
 from cluster.seams import Clock, Random
@@ -26,7 +27,7 @@ from shoal.daemon.agent.diagnosis import NodeExaminer
 from shoal.daemon.agent.node_port import NodePort
 from shoal.daemon.agent.task_logs import TaskLogs
 from shoal.daemon.agent.task_volumes import TaskVolumes
-from shoal.daemon.membership import Membership, MembershipStore
+from shoal.daemon.membership import MembershipStore
 from worker.agent.agent import Agent, NodeEvents
 from worker.agent.execution.task_executor import TaskExecutor
 from worker.agent.find_leader import SessionClosed

@@ -15,11 +15,12 @@ import msgspec
 from cluster.cancellation import cancel_and_wait
 from cluster.errors import ShoalError
 from cluster.pki.tls import MANAGER_NAME, client_context
+from cluster.protocol.membership import Membership
 from cluster.protocol.messages import TunnelWanted
 from cluster.protocol.tunnels import Refusal
 from manager.replicated_volumes.transfers import notice_loss
 from shoal.daemon.agent.volume_managers import Frames
-from shoal.daemon.membership import Membership, MembershipStore
+from shoal.daemon.membership import MembershipStore
 from worker.tunnels.serve import TunnelServer
 
 log = logging.getLogger("shoal.tunnels")

@@ -14,6 +14,7 @@ from yarl import URL
 from cluster import docker_messages
 from cluster.errors import Conflict, Unavailable
 from cluster.pki.tls import MANAGER_NAME, client_context
+from cluster.protocol.membership import Membership
 from cluster.seams import SECOND, Clock
 from cluster.volumes import calls
 from cluster.volumes.leases import Holder, Promise
@@ -22,7 +23,7 @@ from manager.api.routes import NOT_DONE
 from manager.replicated_volumes.transfers import notice_loss
 from shoal.daemon.manager.client import Managers
 from shoal.daemon.manager.proxy import RemoteError
-from shoal.daemon.membership import Membership, MembershipStore
+from shoal.daemon.membership import MembershipStore
 from worker.api.caller import ASKS
 
 log = logging.getLogger("shoal.volumes")

@@ -14,6 +14,7 @@ from cluster.api.problems import problem_rows
 from cluster.api.rules import VIEWER
 from cluster.extensions import cron
 from cluster.objects import Endpoint, JobStatus, Node, NodeStatus, Service, Task, TaskStatus
+from cluster.protocol.membership import Membership
 from cluster.protocol.messages import LogChunk, LogRequest
 from cluster.rbac import UserRole
 from cluster.seams import Clock
@@ -26,7 +27,6 @@ from manager.store.view import View
 from shoal.daemon.agent.runner import AgentRunner
 from shoal.daemon.agent.task_logs import TaskLogs
 from shoal.daemon.manager.proxy import ManagerProxy
-from shoal.daemon.membership import Membership
 from worker.api.caller import ASKS
 from worker.api.http import add_route
 from worker.engine import Engine

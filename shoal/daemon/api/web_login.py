@@ -11,12 +11,12 @@ from cluster.api.request import body
 from cluster.api.rules import ADMIN, VIEWER
 from cluster.engine_json import Json
 from cluster.errors import InvalidArgument, NotFound
+from cluster.protocol.membership import Membership
 from cluster.values.timestamps import rfc3339
 from shoal.daemon.api.page import OFF
 from shoal.daemon.api.web_port import WEB_PORT, WebPort
 from shoal.daemon.auth.callers import CREDENTIAL
 from shoal.daemon.auth.logins import LINK_LIFETIME, LINK_ROUTE, SESSION_LIFETIME, Logins
-from shoal.daemon.membership import Membership
 from worker.api.caller import ASKS
 from worker.api.http import add_route, answer
 

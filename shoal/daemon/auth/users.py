@@ -12,13 +12,14 @@ from cluster.errors import ShoalError, Unavailable
 from cluster.objects import User, by_certificate, by_token
 from cluster.objects.user import Credential, caller_with
 from cluster.protocol.codec import UNREADABLE
+from cluster.protocol.membership import Membership
 from cluster.protocol.messages import UsersChanged
 from cluster.rbac import Caller
 from cluster.seams import SECOND, Clock
 from cluster.system.state_files import json_of, read_or_report, read_state
 from manager.rpc.join import posting
 from shoal.daemon.manager.proxy import ManagerProxy
-from shoal.daemon.membership import Membership, MembershipStore, write_file
+from shoal.daemon.membership import MembershipStore, write_file
 
 log = logging.getLogger("shoal.daemon.auth.users")
 

@@ -8,13 +8,13 @@ import msgspec
 
 from cluster.objects.cluster_image import COPIES, BuildInputs
 from cluster.protocol.images import Baseline, Publication, Search
+from cluster.protocol.membership import Membership
 from cluster.rbac import Caller, UserRole
 from cluster.seams import MILLISECOND, Clock
 from cluster.spec import Platform
 from shoal.daemon.agent.node_port import NodePort
 from shoal.daemon.images.reconciler import ImageReconciler
 from shoal.daemon.manager.proxy import ManagerProxy, NoManagerHere
-from shoal.daemon.membership import Membership
 from worker.api.caller import ASKS
 from worker.images.model import ResolvedDescriptor
 from worker.images.oci import manifest

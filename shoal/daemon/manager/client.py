@@ -6,9 +6,10 @@ from typing import TypeVar
 import msgspec
 
 from cluster.errors import Unavailable
+from cluster.protocol.membership import Membership
 from manager.rpc.join import posting
 from shoal.daemon.manager.proxy import remote_error
-from shoal.daemon.membership import Membership, MembershipStore
+from shoal.daemon.membership import MembershipStore
 
 T = TypeVar("T")
 

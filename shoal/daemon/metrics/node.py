@@ -7,11 +7,11 @@ from typing import NamedTuple
 from prometheus_client.metrics_core import Metric
 
 from cluster.pki.identity import Peer
+from cluster.protocol.membership import Membership
 from cluster.seams import SECOND
 from cluster.telemetry.metrics import alone, counter, gauge
 from netplane.model import Requested
 from netplane.rules.table import Drops
-from shoal.daemon.membership import Membership
 from worker.engine import Engine
 from worker.model.container import ContainerState, ContainerStatus
 from worker.node import shoal_version

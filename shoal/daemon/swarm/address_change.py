@@ -11,12 +11,12 @@ from msgspec.structs import replace
 
 from cluster.errors import InvalidArgument, ShoalError
 from cluster.objects.node import MissingAddress
+from cluster.protocol.membership import Membership
 from cluster.seams import SECOND, Clock
 from cluster.states import Role
 from cluster.values.addresses import ip_or_none
 from cluster.values.ports import host_and_port
 from netplane.kernel.leased_addresses import host_addresses
-from shoal.daemon.membership import Membership
 from shoal.daemon.swarm.addressing import missing, moved, noted, successor, with_data_path
 from shoal.daemon.swarm.member import Member
 from shoal.daemon.swarm.system_addresses import Address, resolve, source_towards, system_addresses

@@ -10,9 +10,8 @@ from ipaddress import IPv4Network, ip_address
 from msgspec.structs import replace
 
 from cluster.objects.node import MissingAddress
-from cluster.protocol.membership import Interface
+from cluster.protocol.membership import Interface, Membership
 from cluster.protocol.messages import ManagerAddress
-from shoal.daemon.membership import Membership
 from shoal.daemon.swarm.system_addresses import Address
 
 _PRIVATE = tuple(map(IPv4Network, ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10")))

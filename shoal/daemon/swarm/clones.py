@@ -17,11 +17,11 @@ from cluster.cancellation import race
 from cluster.errors import Conflict, ShoalError, Unavailable
 from cluster.pki import tls_files
 from cluster.protocol.clones import Claim, Verdict, clone_advice
+from cluster.protocol.membership import Membership
 from cluster.protocol.messages import IdentityTaken, ManagerAddress
 from cluster.seams import SECOND, Clock
 from cluster.states import Role
 from shoal.daemon.manager.client import Managers
-from shoal.daemon.membership import Membership
 from shoal.daemon.swarm.member import Member
 from shoal.daemon.swarm.system_addresses import is_here
 

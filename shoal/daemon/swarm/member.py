@@ -8,13 +8,14 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from cluster.errors import ShoalError
+from cluster.protocol.membership import Membership
 from cluster.protocol.messages import ManagerAddress
 from cluster.seams import Clock
 from shoal.daemon.agent.runner import AgentRunner
 from shoal.daemon.manager.files import ManagersFiles
 from shoal.daemon.manager.process import ManagerProcess
 from shoal.daemon.manager.proxy import NOT_IN_SWARM, ManagerProxy
-from shoal.daemon.membership import Membership, MembershipStore
+from shoal.daemon.membership import MembershipStore
 from worker.agent.session import former_managers
 
 log = logging.getLogger("shoal.daemon.swarm")

@@ -14,13 +14,14 @@ from cluster.defaults import DATA_PATH_PORT
 from cluster.errors import Conflict, Unavailable
 from cluster.ids import new_id
 from cluster.objects.node import MissingAddress
+from cluster.protocol.membership import Membership
 from cluster.protocol.messages import ManagerAddress
 from cluster.seams import SECOND, Clock, Random
 from cluster.states import Role
 from manager.keys.locks import Lock, lock_in, parse_unlock_key
 from manager.keys.sealing import new_key
 from shoal.daemon.manager.proxy import NOT_A_MANAGER, NOT_IN_SWARM, NoManagerHere
-from shoal.daemon.membership import LOCKED, Membership
+from shoal.daemon.membership import LOCKED
 from shoal.daemon.swarm.address_change import Moving
 from shoal.daemon.swarm.clock_check import ClockCheck
 from shoal.daemon.swarm.clones import CloneGuard

@@ -10,6 +10,7 @@ from cluster.children import ending_of
 from cluster.errors import ShoalError
 from cluster.objects import ClusterImage
 from cluster.objects.user import team_stacks
+from cluster.protocol.membership import Membership
 from cluster.seams import Clock, Random
 from cluster.values import text_file
 from shoal.backup.restore_work import RestoreWork
@@ -24,7 +25,7 @@ from shoal.daemon.images.reconciler import ImageReconciler
 from shoal.daemon.manager.client import Managers
 from shoal.daemon.manager.files import ManagersFiles
 from shoal.daemon.manager.proxy import ManagerProxy
-from shoal.daemon.membership import Membership, MembershipStore
+from shoal.daemon.membership import MembershipStore
 from shoal.daemon.metrics.node import InCluster
 from shoal.daemon.settings.config import DaemonConfig
 from shoal.daemon.settings.manager_account import manager_account

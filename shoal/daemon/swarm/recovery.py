@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from cluster.api.restore import IN_A_CLUSTER, RestoreRequest
 from cluster.errors import Conflict, InvalidArgument, ShoalError
+from cluster.protocol.membership import Membership
 from cluster.protocol.messages import ManagerAddress
 from cluster.seams import Clock, Random
 from cluster.spec import ClusterSpec
@@ -18,7 +19,6 @@ from cluster.values.ports import host_and_port
 from manager.keys.locks import lock_of
 from shoal.daemon.manager.process import ManagerFailed
 from shoal.daemon.manager.proxy import NoManagerHere
-from shoal.daemon.membership import Membership
 from shoal.daemon.restore_log import logged_restore
 from shoal.daemon.swarm.addressing import moved
 from shoal.daemon.swarm.member import Member

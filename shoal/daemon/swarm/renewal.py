@@ -19,12 +19,12 @@ from cluster.pki.identity import (
 )
 from cluster.pki.validity import root_fault, utc
 from cluster.protocol.join import JoinAnswer, RenewAnswer, RenewRequest
+from cluster.protocol.membership import Membership
 from cluster.seams import SECOND, Clock, Random
 from cluster.states import Role
 from cluster.system.wall_clock import CHECK_INTERVAL, StepDetector
 from manager.keys.locks import UNLOCKED, Lock, lock_in
 from shoal.daemon.manager.proxy import NOT_A_MANAGER
-from shoal.daemon.membership import Membership
 from shoal.daemon.swarm.addressing import moved
 from shoal.daemon.swarm.join import renew
 from shoal.daemon.swarm.member import Member, RequestedRole

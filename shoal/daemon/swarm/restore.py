@@ -16,13 +16,14 @@ from aiohttp import web
 
 from cluster.api.restore import RestoreRequest
 from cluster.errors import InvalidArgument
+from cluster.protocol.membership import Membership
 from cluster.protocol.messages import ManagerAddress
 from cluster.seams import Clock, Random
 from cluster.states import Role
 from manager.backup.file import Contents, read_backup
 from manager.keys.locks import lock_of
 from manager.raft.storage.disk import SystemDisk
-from shoal.daemon.membership import Membership, MembershipStore
+from shoal.daemon.membership import MembershipStore
 from shoal.daemon.swarm.requests import Addresses
 
 _MAX_OPTIONS = 1 << 16

@@ -12,6 +12,7 @@ import msgspec
 from cluster.children import python
 from cluster.errors import InvalidArgument
 from cluster.protocol.codec import UNREADABLE
+from cluster.protocol.membership import Membership
 from cluster.system.boot import is_clock_synchronized
 from manager import landlock
 from netplane.errors import NetworkError
@@ -21,7 +22,6 @@ from netplane.kernel import sysctl
 from netplane.sandbox import resolv
 from shoal import needs
 from shoal.daemon.api.socket_holder import holder
-from shoal.daemon.membership import Membership
 from shoal.daemon.settings.config import DaemonConfig, listeners
 from shoal.daemon.settings.loading import load
 from shoal.tools.doctor import addresses, listening, trials

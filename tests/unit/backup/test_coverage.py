@@ -56,8 +56,7 @@ def test_all_other_data_is_named_once(tmp_path):
 
 
 def test_a_node_that_does_not_tell_is_named():
-    survey = Survey((Host("a", "down", "its node is down"), Host("b", "old")))
-    assert [(each.what, each.reason[:22]) for each in others_left_out(survey, {"b": Held()})] == [
+    survey = Survey((Host("a", "down", "its node is down"), Host("b", "up")))
+    assert [(each.what, each.reason) for each in others_left_out(survey, {"b": Held()})] == [
         ("any other data on down", "its node is down"),
-        ("any other data on old", "the node runs an older"),
     ]

@@ -33,7 +33,8 @@ def restic(tmp_path, monkeypatch):
 def test_damage_is_told_through_backups_and_outages_until_a_check_passes():
     assert problems(after(Backups(), CHECK, error="no answer")).keys() == {"backup/check"}
     backups = after(Backups(), CHECK, error="bad pack", damaged=True)
-    backups = after(after(backups, CHECK, error="no answer"), BACKUP, warnings=(MAY_BE_DAMAGED,))
+    backups = after(backups, CHECK, error="no answer")
+    backups = after(backups, BACKUP, warnings=(MAY_BE_DAMAGED,), damaged=True)
     assert backups.damage == "bad pack"
     assert problems(backups).keys() == {"backup/damaged"}
     assert next_time(backups, BACKUP) == 3 * HOUR

@@ -9,9 +9,9 @@ from msgspec.structs import replace
 
 from cluster.errors import InvalidArgument
 from cluster.objects.node import MissingAddress
+from cluster.protocol.membership import Membership
 from cluster.protocol.messages import ManagerAddress
 from cluster.states import Role
-from shoal.daemon.membership import Membership
 from shoal.daemon.swarm import address_change, system_addresses
 from shoal.daemon.swarm.addressing import noted, successor
 from shoal.daemon.swarm.system_addresses import Address

@@ -11,12 +11,12 @@ from aiohttp.test_utils import TestClient, TestServer
 from msgspec.structs import replace
 
 from cluster.protocol.diagnosis import NodeFinding
+from cluster.protocol.membership import Membership
 from cluster.protocol.messages import DiagnosisRequest, ManagerAddress
 from cluster.states import Role
 from netplane.networks.probing import Exchange
 from shoal.daemon.agent import diagnosis
 from shoal.daemon.manager.proxy import ManagerProxy
-from shoal.daemon.membership import Membership
 
 
 class Network:

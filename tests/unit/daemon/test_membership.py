@@ -5,8 +5,9 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
+from cluster.protocol.membership import Membership
 from cluster.states import Role
-from shoal.daemon.membership import Membership, MembershipStore
+from shoal.daemon.membership import MembershipStore
 
 MEMBERSHIP = Membership(
     node_id="n1",

@@ -15,13 +15,13 @@ from aiohttp.test_utils import TestClient, TestServer
 
 from cluster.errors import InvalidArgument, ShoalError, Unavailable
 from cluster.pki.identity import Peer
+from cluster.protocol.membership import Membership
 from cluster.protocol.messages import ManagerAddress
 from cluster.seams import SECOND, SystemClock
 from cluster.states import Role
 from netplane.errors import NetworkError
 from netplane.model import Requested
 from netplane.rules.table import Drops
-from shoal.daemon.membership import Membership
 from shoal.daemon.metrics.counts import CountedEvents, CountedRequests, Counts
 from shoal.daemon.metrics.endpoint import Metrics
 from shoal.daemon.metrics.node import InCluster

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from cluster.errors import Forbidden
 from cluster.objects import ContainerStatus, Node, NodeDescription, Task, TaskStatus
+from cluster.protocol.membership import Membership
 from cluster.protocol.messages import LogChunk, LogRequest, ManagerAddress
 from cluster.rbac import Caller, UserRole
 from cluster.states import Role, TaskState
@@ -17,7 +18,6 @@ from manager.overview import Overviews
 from shoal.daemon.api import overview
 from shoal.daemon.api.overview import OwnOverview, own_view, with_managers
 from shoal.daemon.manager.proxy import ManagerProxy
-from shoal.daemon.membership import Membership
 from worker.api.caller import ASKS
 
 NODE = Node(id="n2", description=NodeDescription(hostname="host2"))

@@ -15,13 +15,14 @@ from msgspec.structs import replace
 from cluster.errors import Unavailable
 from cluster.pki.identity import Identity, create_csr
 from cluster.protocol.join import RenewAnswer
+from cluster.protocol.membership import Membership
 from cluster.protocol.messages import ManagerAddress
 from cluster.seams import SECOND
 from cluster.spec import CAConfig, ClusterSpec
 from cluster.states import Role
 from manager.ca.authority import found_cluster, sign
 from manager.ca.root import trusted
-from shoal.daemon.membership import Membership, MembershipStore
+from shoal.daemon.membership import MembershipStore
 from shoal.daemon.swarm import renewal
 from shoal.daemon.swarm.member import Member
 from shoal.daemon.swarm.renewal import EXPIRED_RETRY, RENEW_RETRY, Renewal

@@ -66,7 +66,8 @@ def test_only_what_the_changelog_lists_is_gone() -> None:
     assert len(before) > 2000, "the pages are misread"
     gone = before - set(offered(current))
     wholes = {name for name in gone if not any(name.startswith(f"{each} ") for each in gone)}
-    assert wholes == removed() & before
+    assert not sorted(wholes - removed()), "these are gone, and not in the changelog's section Removed"
+    assert not sorted(removed() & before - gone), "the changelog calls these removed"
 
 
 def test_the_python_names_have_their_attributes() -> None:
