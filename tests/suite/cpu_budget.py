@@ -8,7 +8,7 @@ import os
 import sys
 from pathlib import Path
 
-BUDGET_SECONDS = {"make test": 700, "make test-rest": 2950, ".ci/run": 3650}
+BUDGET_SECONDS = {"make test": 600, "make test-rest": 2100, ".ci/run": 2800}
 
 
 def busy_seconds() -> float:

@@ -14,8 +14,8 @@ MEASURED = Path("build/durations")
 _HEADER = (
     "# Seconds, processor seconds, tier, module. The longest start first. See tests/suite/durations.py.\n"
 )
-
-
+COSTLY_SECONDS = 3
+"""A module of pure tests is recorded if it takes this much processor time."""
 DATABASES_APART = 4
 """Of so many modules that start in a row, one is of tests/apps: its databases need much processor time."""
 
@@ -74,16 +74,21 @@ def write(durations: Durations, path: Path) -> None:
 
 
 def renew(measured: Path = MEASURED, path: Path = DURATIONS) -> None:
-    """Record the real tests' last durations. Modules that did not run keep theirs, unless they are gone."""
-    latest = {}
+    """Record the last durations of the real tests, and of the costly modules of the others.
+
+    Modules that did not run keep theirs, unless they are gone.
+    """
+    real, pure = {}, {}
     for stage in sorted(measured.glob("*.txt"), key=lambda each: each.stat().st_mtime):
         if any(kind in stage.name for kind in ("kernel", "playground", "foreground", "alone")):
-            latest |= read(stage)
-    ran = {module for _, module in latest}
-    tiers = {tier for tier, _ in latest}
+            real |= read(stage)
+        else:
+            pure |= read(stage)
+    ran = {module for _, module in pure | real}
+    tiers = {tier for tier, _ in pure | real}
     # A module that has changed its tier loses its old row.
     durations = {key: each for key, each in read(path).items() if key[0] not in tiers or key[1] not in ran}
-    durations |= latest
+    durations |= {key: each for key, each in pure.items() if each.processor_seconds >= COSTLY_SECONDS} | real
     write({key: each for key, each in durations.items() if (path.parents[1] / key[1]).exists()}, path)
 
 

@@ -237,6 +237,17 @@ def test_durations_are_renewed_for_the_modules_that_ran(tmp_path: Path) -> None:
     ]
 
 
+def test_of_the_pure_tests_only_costly_modules_are_recorded(tmp_path: Path) -> None:
+    (tmp_path / "tests").mkdir()
+    measured = {(1, "tests/costly.py"): Duration(4, 4), (1, "tests/cheap.py"): Duration(4, 1)}
+    for _, module in measured:
+        (tmp_path / module).touch()
+    (path := tmp_path / "tests/durations.txt").write_text("9 9 1 tests/cheap.py\n")
+    durations.write(measured, tmp_path / "last/1-pure.txt")
+    durations.renew(tmp_path / "last", path)
+    assert durations.read(path) == {(1, "tests/costly.py"): (4, 4)}
+
+
 def test_long_modules_start_first_databases_apart_and_the_shared_cluster_last() -> None:
     seconds = {"shared": 99, "tests/apps/b": 80, "tests/apps/a": 90, "w": 1, "x": 2, "y": 3, "z": 4}
     order = ["tests/apps/a", "z", "y", "x", "tests/apps/b", "w", "shared"]
