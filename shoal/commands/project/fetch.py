@@ -59,7 +59,7 @@ def fetch(
     paths: tuple[Path, ...],
     force: bool,
     dry_run: bool,
-    merge: bool = False,
+    merge: bool,
 ) -> int:
     """Copy the settings that services wrote in their bound folders into the project's folders.
 
