@@ -3,7 +3,7 @@
 import itertools
 import re
 import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 
 from tests.apps.real.application import Defect, Edit
@@ -28,11 +28,11 @@ class Life:
         """The last one should serve."""
         self._upgrades: list[Edit] = []
 
-    def live(self, good_releases: int) -> None:
-        """Go through every event."""
+    def live(self, good_releases: int, defects: Iterable[Defect] = Defect) -> None:
+        """Go through every event, with a bad release for each defect."""
         try:
             self.first_deployment()
-            for defect in Defect:
+            for defect in defects:
                 self.bad_release(defect)
             self.database_upgrade()
             for service in dict.fromkeys((self.application.server, self.application.database)):
