@@ -71,10 +71,7 @@ _SECTIONS = {
         "support-bundle": ("tools.support.commands", "Write an archive for a bug report, without secrets."),
         "upgrade": ("tools.upgrade.commands", "Perform a rolling upgrade of the cluster."),
         "backup": ("commands.backups.backup", "Manage scheduled backups."),
-        "restore": (
-            "commands.backups.backup_restore",
-            "Restore volumes, stacks, the managers or the cluster.",
-        ),
+        "restore": ("commands.restore", "Restore volumes, stacks, the managers or the cluster."),
         "user": ("commands.access.user", "Manage users, roles and tokens (RBAC)."),
         "quota": ("commands.access.quota", "Manage resource quotas of stacks."),
         "audit": ("commands.access.audit", "Show the audit log: who changed what."),
