@@ -79,7 +79,7 @@ class Volumes(Protocol):
     def reconnected(self) -> None:
         """Note that a new session has opened; the managers' messages since the last one are lost."""
 
-    def wanted(self, transfer: str, name: str, *, still: bool, peer: str = "") -> None:
+    def wanted(self, transfer: str, name: str, peer: str) -> None:
         """Serve another node's request to copy a volume of this node."""
 
 
