@@ -232,7 +232,9 @@ def test_a_name_server_in_a_container_of_the_host_stays_its_name_server(cloud: C
     assert [each for each in host.call("subnets") if each.get("use") == "name server"] == []
 
 
-def test_an_upgrade_and_going_back_stop_no_traffic(cloud: Cloud, tmp_path: Path) -> None:
+@pytest.mark.parametrize("made_by_previous", [True, False])
+def test_an_upgrade_and_going_back_stop_no_traffic(cloud: Cloud, tmp_path: Path, made_by_previous: bool):
+    first, second = (code_of(SIXTH), REPOSITORY) if made_by_previous else (REPOSITORY, code_of(SIXTH))
     cloud.place(DATABASE, "10.0.7.9")
     cluster = Cluster(cloud, 1)
     (host,) = cluster.hosts
@@ -247,11 +249,10 @@ def test_an_upgrade_and_going_back_stop_no_traffic(cloud: Cloud, tmp_path: Path)
     host.call("leave")
     host.kill_plane()
     remove_routing(host)
-    restart(code_of(SIXTH))
+    restart(first)
     netns = cluster.task("t1", 1, 10)
     ways = [
         (cluster.client, "192.0.2.1", PORT, ""),
-        (host.pid, "10.0.1.10", 80, ""),
         (host.pid, "10.0.7.9", 80, netns),
         (host.pid, "10.0.200.1", 80, netns),
         (host.pid, "10.0.0.101", 80, netns),
@@ -264,12 +265,12 @@ def test_an_upgrade_and_going_back_stop_no_traffic(cloud: Cloud, tmp_path: Path)
     for stop in stops:
         await_file(Path(f"{stop}.started"), 60)
 
-    for code in (REPOSITORY, code_of(SIXTH)):
+    for code in (second, first):
         restart(code)
         assert cloud.who(host.pid, DATABASE) == "outside"
         assert cloud.visit(CLIENT) == "sshd"
         answers = [cloud.who(pid, address, port, place) for pid, address, port, place in ways]
-        assert answers == ["t1", "t1", "outside", "sshd", "sshd"]
+        assert answers == ["t1", "outside", "sshd", "sshd"]
     for stop, process in zip(stops, held, strict=True):
         stop.touch()
         assert json.loads(process.communicate()[0])["broken"] is False

@@ -241,7 +241,7 @@ def test_a_team_takes_no_neighbours_address(lab: Lab) -> None:
 def test_the_walls_on_the_default_bridge_last(lab: Lab) -> None:
     node = Neighbours(lab, a1="a", admin="")
     host = node.host
-    node.add("a2", "a", service_id="a2")
+    node.add("a2", "a")
     host.call("tell_teams", ["a"])
 
     def holds() -> bool:
@@ -259,8 +259,8 @@ def test_the_walls_on_the_default_bridge_last(lab: Lab) -> None:
     host.kill_plane()
     host.start_plane()
     assert holds()
-    node.add("a2", "a")
-    assert node.kept_from("a2", "admin")
+    node.add("a3", "a")
+    assert node.kept_from("a3", "admin")
 
 
 def test_a_tasks_own_stack_comes_first_in_names(lab: Lab) -> None:

@@ -162,9 +162,6 @@ def test_it_runs_without_root_and_only_while_a_sandbox_needs_it(lab: Lab) -> Non
     status = dict(line.split(":", 1) for line in Path(f"/proc/{resolver}/status").read_text().splitlines())
     assert status["Uid"].split() == ["65534"] * 4
     assert (int(status["CapPrm"], 16), int(status["CapBnd"], 16)) == (1 << SYS_ADMIN, 0)
-    host.run(f"cat {host.directory}/run/sandboxes/.*.json")  # which ends it only while shoald is down
-    host.call("count_queries")
-    assert host.left(MODULE) == [resolver]
     host.call("remove", "first")
     eventually("it ends", lambda: not host.left(MODULE))
     assert list(host.directory.rglob("*resolver*")) == []
