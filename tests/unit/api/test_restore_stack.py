@@ -34,3 +34,20 @@ async def test_a_restore_does_not_undo_a_rotation(api: Api, kind: str, rotated: 
     assert service["Spec"]["TaskTemplate"]["ContainerSpec"][f"{kind}s"][0][f"{kind}ID"] == present["key"]
     told = f"{kind.lower()} key was replaced since the backup, and keeps its current content"
     assert said == ([told] if rotated else [])
+
+
+@pytest.mark.filterwarnings("ignore:Sending a large body:ResourceWarning")  # by the test's own client
+async def test_a_stack_that_is_too_large_for_one_release_is_restored(api: Api) -> None:
+    proxy, names = Proxy(api), {f"shop_{number}" for number in range(24)}
+    task = {"ContainerSpec": {"Image": "web", "Env": [f"{name}={'x' * 100_000}" for name in "AB"]}}
+    for name in names:
+        spec = {"Name": name, "Labels": {"com.docker.stack.namespace": "shop"}, "TaskTemplate": task}
+        await proxy.call("POST", "/services/create", spec)
+    backed_up = api.manager.store.view()
+    for name in names:
+        await api.ok("DELETE", f"/services/{name}")
+
+    await restore_stack(cast(ManagerProxy, proxy), backed_up, "shop", lambda _: None)
+
+    assert {each["Spec"]["Name"] for each in await proxy.call("GET", "/services")} == names
+    assert not (await proxy.call("GET", "/shoal/stacks/shop/deployments"))["Releases"]
