@@ -20,7 +20,7 @@ class EngineDescription(Record, frozen=True):
     version: str = ""
     labels: dict[str, str] = {}
     plugins: tuple[tuple[str, str], ...] = ()  # (type, name), for example ("Network", "overlay")
-    knows: tuple[str, ...] = ()  # kinds of stored objects that came after the first release
+    knows: tuple[str, ...] = ()  # its format (formats.py), and what only some machines can do
 
 
 class NodeEncryption(Record, frozen=True):
@@ -30,7 +30,7 @@ class NodeEncryption(Record, frozen=True):
     sends with an older epoch than its newest.
     """
 
-    method: str = ""  # kernel, userspace; empty: it can't (also: an older version)
+    method: str = ""  # kernel, userspace; empty: it can't
     trouble: str = ""  # why it can't, or does not at present
     keys: dict[int, str] = {}
     behind: tuple[str, ...] = ()

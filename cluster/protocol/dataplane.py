@@ -39,7 +39,7 @@ class NetworkRecord(Record, frozen=True):
     config_from: str = ""  # whose settings each node takes: of its own network of that name
     key_epochs: tuple[int, ...] = ()  # of an encrypted network: the epochs in force, oldest first
     teams: tuple[str, ...] = ()  # the cluster's stacks that are a team's, the same in every network
-    team_patterns: bool = False  # those of `teams` that end in * are patterns; an earlier leader's are names
+    team_patterns: bool = False  # those of `teams` that end in * are patterns, and not names
 
     @property
     def encrypted(self) -> bool:

@@ -153,11 +153,7 @@ def read_with_spare(path: Path, decode: Callable[[bytes], T], advice: str, mode:
 
 
 def _spare(path: Path) -> Path:
-    """Return the path of a file's second copy.
-
-    Releases up to 0.3.0 replace a key by way of NAME.tmp. With that name, no unencrypted copy stays behind
-    when such a release turns on autolock after a downgrade.
-    """
+    """Return the path of a file's second copy. The previous version removes a key's copy by this name."""
     return path.with_name(f"{path.name}.tmp" if path.suffix == ".key" else f"{path.name}.spare")
 
 

@@ -65,7 +65,7 @@ class Kind(NamedTuple):
 
 
 OTHER = Kind("other", "problem", Area.CLUSTER, Level.WARNING, "", "", "This has ended: {subject}")
-"""Problems that an earlier release has made or stored have this kind."""
+"""A problem has this kind if it names none, or one that this version does not have."""
 
 
 class Problem(NamedTuple):

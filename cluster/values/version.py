@@ -15,6 +15,6 @@ def engine_version(own: str = VERSION) -> str:
 
 
 def shoal_version_in(engine: str) -> str:
-    """Return Shoal's own version from an engine's; that of dockerd or of Shoal 0.1.0 stays as it is."""
+    """Return Shoal's own version from an engine's; that of dockerd stays as it is."""
     _, marker, own = engine.partition("+shoal-")
     return own.replace("-", ".") if marker else engine
