@@ -5,6 +5,7 @@ starts on a recorded machine instead. With `--finalize`, it also finalizes that 
 """
 
 import argparse
+import errno
 import os
 import subprocess
 import sys
@@ -39,6 +40,7 @@ from tests.support.releases import RELEASES, code_of
 from tests.support.restic_keys import lower_key_cost
 from worker.images.build import write_archive
 from worker.images.oci.config import ImageConfig
+from worker.replicated_volumes.disk import unless
 
 _COMPILE = (
     *("gcc", "-Os", "-static", "-nostdlib", "-s", "-fno-stack-protector", "-fno-asynchronous-unwind-tables"),
@@ -64,6 +66,17 @@ networks: {{default: {{ipam: {{config: [{{subnet: 10.5.0.0/24}}]}}}}}}
 _PREVIEW = f'services: {{app: {{image: "{IMAGE}", deploy: {{replicas: 0}}}}}}'
 _DEPLOY = ("deploy", "--yes", "--resolve-image", "never")
 _PASSPHRASE = f"--passphrase-file={DISK}/passphrase"
+
+
+def _make_sparse(image: Path) -> None:
+    """Free the blocks that were never written, which tar would otherwise read as gigabytes of zeros."""
+    size, at = image.stat().st_size, 0
+    with image.open("rb") as file:
+        while at < size and (hole := os.lseek(file.fileno(), at, os.SEEK_HOLE)) < size:
+            at = size
+            with unless(errno.ENXIO):
+                at = os.lseek(file.fileno(), hole, os.SEEK_DATA)
+            subprocess.run(["fallocate", "--punch-hole", f"-o{hole}", f"-l{at - hole}", image], check=True)
 
 
 class Recorder:
@@ -221,9 +234,7 @@ class Recorder:
         for image in disk.glob("data/volumes/*/*.img"):
             attached = ["losetup", "--associated", image]
             eventually("it is unmounted", lambda attached=attached: not subprocess.check_output(attached))
-            with image.open("rb") as file:  # tar skips unwritten blocks only in a file that has a true hole
-                hole = os.lseek(file.fileno(), 0, os.SEEK_HOLE)
-            subprocess.run(["fallocate", "--punch-hole", f"-o{hole}", "-l4096", image], check=True)
+            _make_sparse(image)
         archive_of(name).parent.mkdir(exist_ok=True)
         reserves = ("./data/swarm/raft/reserve", "./repository/shoal-reserve")  # they only hold disk space
         left_out = [f"--exclude={each}" for each in ("./projects", "./data/backup-cache/restic", *reserves)]

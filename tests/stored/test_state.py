@@ -1,46 +1,68 @@
-"""Today's code opens a manager's files and a backup that each release wrote."""
+"""Today's code opens and migrates the managers' files and the backups that each release wrote."""
 
 import asyncio
 import random
 import shutil
 from base64 import b64decode
 from pathlib import Path
+from typing import NamedTuple
 
 import pytest
-from cluster.objects.stacks.project_config import RECORD
-from manager.stacks.earlier_records import is_record
-from manager.stacks.migration import migrate
 from msgspec.structs import replace
 
+from cluster.errors import Unavailable
+from cluster.extensions.container import privilege_labels
 from cluster.objects import (
+    AuditRecord,
     ClusterImage,
     Config,
     DataClaim,
     Deployment,
     DeploymentStep,
+    Network,
+    Node,
     ReplicatedVolume,
     Secret,
     Service,
     Stack,
+    StackExpiry,
+    StoreObject,
+    Task,
     Variables,
 )
-from cluster.objects.formats import NEWEST_FORMAT
+from cluster.objects.formats import NEWEST_FORMAT, PREVIOUS_FORMAT
+from cluster.rbac import digest
 from cluster.seams import SECOND, SystemClock
 from manager.backup.file import read_backup
 from manager.backup.restore import ManagerAddresses, restore
+from manager.keys.locks import Lock, parse_unlock_key
+from manager.migrations.chain import migrate, migrated
 from manager.raft import Raft, TlsMaterial
 from manager.raft.storage.disk import SystemDisk
-from manager.stacks.records import all_stacks
-from manager.store import Store, Transaction, View
-from manager.store.format import cluster_format
-from tests.stored.record_state import STATE
-from tests.support.released_state import NOTICE, PAGE, PASSPHRASE, PASSWORDS, SECRET, WORDS, WORKING
-from tests.support.releases import FIFTH, FORMATS, FOURTH, RECORDED_BY, RELEASES, THIRD, since
+from manager.store import Store, View, snapshot
+from manager.store.tables import KINDS
+from manager.task_versions import dirty
+from tests.fakes.clock import ManualClock
+from tests.fakes.proposer import LocalProposer
+from tests.stored import machines
+from tests.stored.machines import CONFIG, PASSPHRASE, SECRET, Facts
+from tests.stored.record_state import NOTICE, PASSWORDS, STATE, WORDS, WORKING
+from tests.support.releases import FORMATS, RECORDED_BY, RELEASES
 
 PLACE = ManagerAddresses("192.0.2.11:2377", "192.0.2.11")
+MANAGERS = [f"state/{RECORDED_BY[release]}" for release in RELEASES]
+MACHINES = [f"machines/{name}" for name in machines.names()]
 
 
-async def opened(folder: Path, node_id: str, cluster_id: str, tls: TlsMaterial) -> View:
+class Recorded(NamedTuple):
+    facts: Facts
+    stored: View
+    """The state in the manager's files, before any migration."""
+    restored: View
+    """The state of a manager that was restored from the backup."""
+
+
+async def opened(folder: Path, node_id: str, cluster_id: str, tls: TlsMaterial, unlock_key: str) -> View:
     """Return the state of a cluster's only manager, once it leads."""
     clock = SystemClock()
     store = Store(clock, random.Random(1))
@@ -51,6 +73,7 @@ async def opened(folder: Path, node_id: str, cluster_id: str, tls: TlsMaterial) 
         directory=folder,
         state_machine=store,
         tls=tls,
+        locks=[Lock(parse_unlock_key(unlock_key))] if unlock_key else (),
     )
     store.bind(raft)
     await raft.start()
@@ -63,60 +86,162 @@ async def opened(folder: Path, node_id: str, cluster_id: str, tls: TlsMaterial) 
         await raft.stop()
 
 
-def test_only_releases_are_recorded() -> None:
-    assert {folder.name for folder in STATE.iterdir()} == set(RECORDED_BY.values())
+_opened: dict[str, Recorded] = {}
 
 
-@pytest.mark.parametrize("release", RELEASES)
-async def test_state_and_backup_of_a_release_open_whole(release: str, tmp_path: Path) -> None:
-    with (STATE / RECORDED_BY[release] / "backup").open("rb") as file:
+@pytest.fixture
+async def recorded(name: str, tmp_path: Path) -> Recorded:
+    if name in _opened:
+        return _opened[name]
+    kind, commits = name.split("/")
+    if kind == "machines":
+        facts, raft = machines.unpack_state(commits, tmp_path), tmp_path / "data/swarm/raft"
+    else:
+        shutil.copytree(STATE / commits, tmp_path, dirs_exist_ok=True)
+        facts, raft = Facts(format=FORMATS[commits], born_in=FORMATS[commits]), tmp_path / "raft"
+    with (tmp_path / "backup").open("rb") as file:
         backup = read_backup(file.read, PASSPHRASE)
     made = await asyncio.to_thread(
         restore, backup, PLACE, tmp_path / "restored", SystemDisk(), SystemClock(), random.Random(2)
     )
-    tls = TlsMaterial(*made.identity)
-    shutil.copytree(STATE / RECORDED_BY[release] / "raft", tmp_path / "raft")
-    specs = {service.spec.name: service.spec for service in backup.view.all(Service)}
-    assert specs["working"].labels == WORKING
-    refused = "shoal.failover.after" not in specs["nonsense"].labels
-    assert refused == (release in since(THIRD))
-    assert specs["nonsense"].labels.get("shoal.failover.after", "non sense?") == "non sense?"
-    secrets = {SECRET, PASSWORDS} if release in since(THIRD) else {SECRET}
-    for folder, node_id in (("raft", backup.head.node_id), ("restored", made.node_id)):
-        view = await opened(tmp_path / folder, node_id, backup.cluster.id, tls)
-        assert {service.spec.name: service.spec for service in view.all(Service)} == specs
-        assert {b64decode(secret.spec.data).decode() for secret in view.all(Secret)} == secrets
-        configs = [config for config in view.all(Config) if not config.spec.name.endswith(f"_{RECORD}")]
-        assert [b64decode(config.spec.data) for config in configs] == [PAGE.encode()]
-        assert cluster_format(view) == FORMATS[release]
-        if release in since(THIRD):
-            check_what_the_third_brought(view)
-        if release in since(FOURTH):
-            check_what_the_fourth_brought(view)
-        if release == FOURTH:  # later formats keep these values in the stack
-            assert [(each.stack, each.values) for each in view.all(Variables)] == [
-                ("blog", {"WORD": WORDS[-1]})
-            ]
-        if release in since(FIFTH):
-            check_what_the_fifth_brought(view)
-        check_finalizing(view, release)
+    keys = (backup.cluster.id, TlsMaterial(*made.identity), facts.unlock_key)
+    stored = await opened(raft, backup.head.node_id, *keys)
+    _opened[name] = Recorded(facts, stored, await opened(tmp_path / "restored", made.node_id, *keys))
+    return _opened[name]
 
 
-def check_finalizing(view: View, release: str) -> None:
-    tx, before = Transaction(view), all_stacks(view)
-    tx.update(replace(tx.cluster(), format=NEWEST_FORMAT.value))
-    for stack in before:
-        migrate(tx, stack.id)
-    assert all_stacks(tx) == before
-    assert not any(map(is_record, (*tx.all(Config), *tx.all(Variables))))
-    assert list(tx.all(Service)) == list(view.all(Service))
-    expected = {
-        THIRD: {"shop": ("plain", {})},
-        FOURTH: {"shop": ("safe", {}), "blog": ("safe", {"WORD": WORDS[-1]})},
-        FIFTH: {"shop": ("safe", {}), "blog": ("safe", {"WORD": WORDS[-1]}), "forum": ("safe", {})},
+def objects(view: View) -> dict[tuple[str, str], StoreObject]:
+    return {(name, each.id): each for name, kind in KINDS.items() for each in view.all(kind)}
+
+
+def store_with(view: View, *, lost: int = -1) -> tuple[Store, LocalProposer]:
+    """Return a leader's store with this state. The write with the number `lost` fails."""
+    store = Store(ManualClock(), random.Random(1))
+    store.restore(view.index, snapshot.write(view, []))
+    proposer = LocalProposer(store, fail=lambda number: "lost" if number == lost else None)
+    proposer.entries += [b""] * view.index
+    return store, proposer
+
+
+def is_project_record(config: Config) -> bool:
+    return config.spec.name.endswith("_shoal.project")
+
+
+def test_each_release_is_recorded() -> None:
+    assert {folder.name for folder in STATE.iterdir()} == set(RECORDED_BY.values())
+    assert set(RELEASES) <= set(machines.names())
+
+
+@pytest.mark.parametrize("name", MANAGERS + MACHINES)
+def test_the_migration_keeps_every_object_and_restarts_no_task(recorded: Recorded) -> None:
+    before, after = recorded.stored, migrated(recorded.stored)
+    moved_into_stacks = {
+        (each.kind, each.id)
+        for each in (
+            *filter(is_project_record, before.all(Config)),
+            *before.all(Variables),
+            *before.all(StackExpiry),
+        )
     }
-    assert {each.id: (each.defaults, each.variables) for each in tx.all(Stack)} == expected.get(release, {})
-    assert all(each.project.marks and each.project.origin for each in tx.all(Stack))
+    assert objects(before).keys() - objects(after).keys() == moved_into_stacks
+    for each in before.all(Variables):
+        assert after.get(Stack, each.stack).variables == each.values
+    for each in before.all(StackExpiry):
+        assert after.get(Stack, each.id).expiry.at == each.at
+    assert before.count(Task)
+    for old in before.all(Task):
+        new, node = after.get(Task, old.id), after.get(Node, old.node_id)
+        assert (new.spec, new.desired_state, new.status.state) == (
+            old.spec,
+            old.desired_state,
+            old.status.state,
+        )
+        if service := before.get(Service, old.service_id):
+            assert dirty(after.get(Service, service.id), new, node) == dirty(service, old, node)
+    for old in before.all(Service):
+        new = after.get(Service, old.id)
+        assert replace(new.spec, labels=old.spec.labels) == old.spec
+        changed = (old.spec.labels or {}).items() - (new.spec.labels or {}).items()
+        inert = privilege_labels(old.spec.labels) if recorded.facts.format == 1 else ()
+        assert {label for label, _ in changed} - {"shoal.stack.depends-on"} == set(inert)
+    can_go_back = recorded.facts.format == PREVIOUS_FORMAT
+    assert after.cluster().format == (PREVIOUS_FORMAT if can_go_back else NEWEST_FORMAT)
+
+
+@pytest.mark.parametrize("name", MANAGERS + MACHINES)
+def test_a_restored_backup_has_what_the_migrated_manager_has(recorded: Recorded) -> None:
+    def defined(view: View) -> dict[object, object]:
+        specs = {each.id: each.spec for kind in (Service, Secret, Config, Network) for each in view.all(kind)}
+        stacks = {each.id: (each.defaults, each.project, each.variables) for each in view.all(Stack)}
+        return specs | stacks | {"format": view.cluster().format, "users": view.cluster().users}
+
+    assert defined(recorded.restored) == defined(migrated(recorded.stored))
+
+
+@pytest.mark.parametrize("name", MANAGERS + MACHINES)
+async def test_a_migration_goes_on_after_any_write_and_a_second_writes_nothing(
+    recorded: Recorded, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for batch_size in ("MANY", "FEW"):  # each subject gets an entry of its own
+        monkeypatch.setattr(f"manager.store.store.{batch_size}", 0)
+    store, proposer = store_with(recorded.stored)
+    await migrate(store)
+    whole, writes = objects(store.view()), proposer.proposed
+    assert writes or recorded.facts.format >= PREVIOUS_FORMAT
+    await migrate(store)
+    assert proposer.proposed == writes
+    for lost in range(writes):
+        store, _ = store_with(recorded.stored, lost=lost)
+        with pytest.raises(Unavailable):
+            await migrate(store)
+        successor, _ = store_with(store.view())
+        await migrate(successor)
+        assert objects(successor.view()) == whole, f"after {lost} writes"
+
+
+@pytest.mark.parametrize("name", MACHINES)
+def test_a_machines_manager_has_what_its_release_listed(recorded: Recorded) -> None:
+    facts, view = recorded.facts, recorded.stored
+    for listed, kind in {"services": Service, "secrets": Secret, "configs": Config}.items():
+        assert facts.inventory[listed].items() <= {each.spec.name: each.id for each in view.all(kind)}.items()
+    tokens = [user.token for user in migrated(view).cluster().users]
+    assert tokens == ([digest(facts.token)] if facts.token else [])
+
+
+@pytest.mark.parametrize("name", [MANAGERS[0], "machines/d44a6e9", "machines/d44a6e9-9285ce948"])
+def test_the_first_formats_privilege_labels_do_not_come_alive(recorded: Recorded) -> None:
+    labelled = {each.spec.name for each in recorded.stored.all(Service) if privilege_labels(each.spec.labels)}
+    assert labelled
+    for view in (migrated(recorded.stored), recorded.restored):
+        specs = [spec for each in view.all(Service) for spec in (each.spec, each.previous_spec) if spec]
+        everywhere = (*(spec.labels for spec in specs), *(task.service_labels for task in view.all(Task)))
+        assert [labels for labels in everywhere if privilege_labels(labels)] == []
+        assert {each.name for each in view.all(AuditRecord)} == labelled
+
+
+@pytest.mark.parametrize("name", MANAGERS)
+def test_a_manager_has_one_of_everything(recorded: Recorded) -> None:
+    format = recorded.facts.format
+    for view in (migrated(recorded.stored), recorded.restored):
+        inert = privilege_labels(WORKING) if format == 1 else ()
+        working = {label: value for label, value in WORKING.items() if label not in inert}
+        assert view.by_name(Service, "working").spec.labels == working
+        nonsense = view.by_name(Service, "nonsense").spec.labels.get("shoal.failover.after")
+        assert nonsense == ("non sense?" if format < 3 else None)
+        secrets = {b64decode(secret.spec.data).decode() for secret in view.all(Secret)}
+        assert secrets == ({SECRET} if format < 3 else {SECRET, PASSWORDS})
+        assert [b64decode(config.spec.data).decode() for config in view.all(Config)] == [CONFIG]
+        stacks = {"shop": ("plain" if format == 3 else "safe", {})} if format >= 3 else {}
+        if format >= 3:
+            check_what_the_third_brought(view)
+        if format >= 4:
+            check_what_the_fourth_brought(view)
+            stacks["blog"] = ("safe", {"WORD": WORDS[-1]})
+        if format >= 5:
+            check_what_the_fifth_brought(view)
+            stacks["forum"] = ("safe", {})
+        assert {each.id: (each.defaults, each.variables) for each in view.all(Stack)} == stacks
+        assert all(each.project.marks and each.project.origin for each in view.all(Stack))
 
 
 def check_what_the_fifth_brought(view: View) -> None:
