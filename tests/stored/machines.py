@@ -4,6 +4,7 @@ Its archive has the data root `data`, the restic repository `repository` from 0.
 and `facts.json`. The host sees them at `DISK`, as records in a data root may name its path.
 """
 
+import os
 import shutil
 import subprocess
 import sys
@@ -50,13 +51,15 @@ def archive_of(name: str) -> Path:
     return MACHINES / f"{name}.tar.xz"
 
 
-def unpack_state(name: str, folder: Path) -> Facts:
-    """Unpack only `backup` and `data/swarm`, which needs no root."""
+def unpack_files(name: str, folder: Path, below: tuple[str, ...]) -> Facts:
+    """Unpack regular files and their times, which needs no root. Disk images are left empty."""
     with tarfile.open(archive_of(name)) as archive:
         for member in archive:
-            if member.isfile() and member.name.startswith(("./backup", "./facts.json", "./data/swarm/")):
-                (path := folder / member.name).parent.mkdir(parents=True, exist_ok=True)
-                path.write_bytes(archive.extractfile(member).read())
+            path = member.name.removeprefix("./")
+            if member.isfile() and path.startswith((*below, "facts.json")):
+                (file := folder / path).parent.mkdir(parents=True, exist_ok=True)
+                file.write_bytes(b"" if file.suffix == ".img" else archive.extractfile(member).read())
+                os.utime(file, (member.mtime, member.mtime))
     return msgspec.json.decode((folder / "facts.json").read_bytes(), type=Facts)
 
 

@@ -11,7 +11,7 @@ from pathlib import Path
 from tests.stored.record_state import STATE
 from tests.support import namesakes
 from tests.support.images import build_image
-from tests.support.releases import FOURTH, released_playground, since
+from tests.support.releases import released_playground
 from tests.support.restic_keys import lower_key_cost
 
 
@@ -28,8 +28,7 @@ def record(release: str, scratch: Path) -> None:
         old.close()
         namesakes.await_namesakes(old)
         namesakes.deploy(old, old.old_shoal, stack, scratch / "project")
-        if release in since(FOURTH):  # before, a project's files were read-only
-            namesakes.run_in(old, f"{stack}_app", f"echo {namesakes.EDITED} > /config/users")
+        namesakes.run_in(old, f"{stack}_app", f"echo {namesakes.EDITED} > /config/users")
         old.old_shoal("backup", "setup", str(repository), "--passphrase-file", str(passphrase))
         old.old_shoal("backup", "now")
         (STATE / release / "nodes").write_text("\n".join([*namesakes.node_ids(old), ""]))

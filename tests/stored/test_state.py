@@ -95,7 +95,8 @@ async def recorded(name: str, tmp_path: Path) -> Recorded:
         return _opened[name]
     kind, commits = name.split("/")
     if kind == "machines":
-        facts, raft = machines.unpack_state(commits, tmp_path), tmp_path / "data/swarm/raft"
+        facts = machines.unpack_files(commits, tmp_path, ("backup", "data/swarm/raft/"))
+        raft = tmp_path / "data/swarm/raft"
     else:
         shutil.copytree(STATE / commits, tmp_path, dirs_exist_ok=True)
         facts, raft = Facts(format=FORMATS[commits], born_in=FORMATS[commits]), tmp_path / "raft"
