@@ -134,6 +134,7 @@ class Recorder:
         # The node's certificate must not expire for as long as this record is used.
         host.docker("swarm", "init", "--advertise-addr", address, "--cert-expiry", "130000h")
         host.wait_ready(1)
+        authority.know(host.playground, SITE, address)
         host.docker("secret", "create", "key", "-", stdin=SECRET)
         host.docker("config", "create", "page", "-", stdin=CONFIG)
         host.docker("network", "create", "--driver", "overlay", "--label", "team=a", "inner")
@@ -150,7 +151,6 @@ class Recorder:
             "stack", "deploy", "--resolve-image", "never", "-c", "compose.yml", "plain", project="stack"
         )
         if self.format >= 2:
-            authority.know(host.playground, SITE, address)
             facts.token = self.shoal("user", "create", "--role", "viewer", "ann").split()[-1]
             self.replicated()
         host.write(host.container_of("local"), "/data/file", "local")
@@ -211,7 +211,6 @@ class Recorder:
         host = self.host
         if facts.born_in == 1:
             host.update("privileged", "--label-rm", "shoal.container.privileged")
-        eventually("it is final", lambda: host.curl("host1", "GET", "/shoal/cluster/format")[0] == 200)
         self.shoal("cluster", "finalize")
         facts.format = self.format
         facts.token = facts.token or self.shoal("user", "create", "--role", "viewer", "ann").split()[-1]
