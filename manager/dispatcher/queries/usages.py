@@ -91,7 +91,7 @@ class Usages:
 
     def heard(self, sessions: Mapping[str, Session]) -> Heard:
         """Return the routes' answers, and which times the nodes of these sessions have counted."""
-        return self._answers.heard([id for id, each in sessions.items() if each.usage], self._clock.now())
+        return self._answers.heard(list(sessions), self._clock.now())
 
     def look(self, sessions: Mapping[str, Session]) -> Mapping[str, Used]:
         """Return the known usage, and ask these nodes for new samples, which the next call returns."""
