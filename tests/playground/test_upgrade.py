@@ -1,5 +1,6 @@
 """Upgrades roll from the previous version and back to it; an older version is refused."""
 
+import re
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, chdir
@@ -143,7 +144,7 @@ def test_an_upgrade_a_way_back_and_a_final_upgrade_interrupt_nothing(
     assert found == f"here\nthere\na secret{PAGE}"
     for host in shop.playground.hosts():
         log = host.log.read_text(errors="replace")
-        assert [line for line in log.splitlines() if "Traceback" in line] == []
+        assert re.findall(r".*(?:Traceback|this version can't read).*", log) == []
 
 
 def test_an_older_version_is_refused_unharmed_and_follows_the_advice(archive: Path, tmp_path: Path) -> None:

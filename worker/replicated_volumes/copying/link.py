@@ -71,8 +71,8 @@ class Order(msgspec.Struct, frozen=True):
     """`write-local` gives the data this mark."""
     seeded: str | None = None
     """`write-local` gives the data this record (`worker.volumes.seed_records`)."""
-    after: str = ""
-    """A move's copy is as this pass has left it; "" if unknown."""
+    after: str | None = None
+    """Only a move has this. Its copy is as this pass has left it; "" if unknown."""
     stamp: str = ""
     """The data that a write or `put-back` displaces gets this stamp, and the order is safe to repeat."""
     earlier: Earlier = Earlier.UNKNOWN
