@@ -14,7 +14,7 @@ from shoal.cli.forms import flag, one
 from shoal.cli.output import activity, eprint, print_line, table
 from shoal.cli.session import Session, pass_session
 from shoal.client.engine.requests import Engine
-from shoal.daemon.upgrade_path import refusal, running_at
+from shoal.client.upgrades import refusal, running_at
 from shoal.tools.upgrade import machine, replaced_tasks
 from shoal.tools.upgrade.order import Machine, Wait, machines, next_step, of_managers
 

@@ -13,10 +13,10 @@ from click.testing import CliRunner
 from cluster.errors import FailedPrecondition
 from cluster.objects.formats import NEWEST_FORMAT, PREVIOUS_FORMAT, Format
 from cluster.values.version import VERSION, engine_version
+from shoal.client.upgrades import Running, format_of_version, refusal
 from shoal.daemon import upgrade_path
 from shoal.daemon.main import main as shoald
 from shoal.daemon.main import settings_of
-from shoal.daemon.upgrade_path import Running, format_of_version, refusal
 from shoal.tools.install import commands as install
 from shoal.tools.upgrade import machine
 from tests.fakes.engine_api import FakeEngine
