@@ -322,7 +322,7 @@ _LOG = (
     b"2026-11-21T12:47:23.020213890Z stderr F err\n2026-11-21T12:47:24+00:00 stdout F end\n"
 )
 _FRAMES = (
-    raft.encode(raft.Hello(address="192.0.2.1:2377")),
+    raft.encode(raft.Hello(address="192.0.2.1:2377", generation=0)),
     raft.encode(raft.AppendEntries(3, 2, 1, 1, [(b"entry", 2, 3)])),
     raft.encode(raft.SnapshotChunk(3, 2, 0, b"data", True)),
     raft.encode(raft.Progress(3, 4, success=True)),

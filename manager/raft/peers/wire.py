@@ -29,7 +29,7 @@ class Hello(Message):
     """
 
     address: str
-    generation: int = -1
+    generation: int  # always sent, as 0.5.0 takes a manager without it for an older one
     format: int = 0
 
 
