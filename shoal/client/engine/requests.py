@@ -21,6 +21,7 @@ from shoal.client.engine.errors import (
     ASK_FOR_TLS,
     CERTIFICATES,
     EngineError,
+    EngineNotFound,
     OlderEngine,
     Unanswered,
     Unreachable,
@@ -246,7 +247,7 @@ class Engine:
         if path != _FORMAT:
             with suppress(ShoalError):
                 self.get(_FORMAT)
-                return EngineError(404, f"nothing can have such a name: {path} is no path of the API")
+                return EngineNotFound(404, f"nothing can have such a name: {path} is no path of the API")
         return OlderEngine(404, f"this engine is Docker's, or too old a Shoal: it does not have {path}")
 
     def _prefixed(self, path: str, query: Mapping[str, object] | None) -> str:

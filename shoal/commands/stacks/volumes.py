@@ -14,7 +14,6 @@ from cluster.volumes.local_data import is_only_copy
 from shoal.cli.output import eprint, print_line, print_warnings
 from shoal.cli.session import Session
 from shoal.client.answers import ServiceJson
-from shoal.client.engine.errors import OlderEngine
 from shoal.client.stacks import removal
 from shoal.client.stacks.expiry import expiries, when
 from shoal.client.stacks.namespace import Namespace
@@ -148,7 +147,7 @@ def _remove_leaving_volumes(session: Session, stack: str, *, wait: bool, keep_in
     try:
         volumes = _look_up(session, [stack])
     except ShoalError as error:
-        if not isinstance(error, OlderEngine):  # the removal refuses dockerd
+        if error.status != NotFound.status:  # the removal refuses dockerd
             print_warnings(f"the stack's volumes stay, and can't be listed now: {error}")
     removal.remove_stack(session.engine, Namespace(stack), print_line, wait=wait, keep_inputs=keep_inputs)
     _name_staying(volumes)

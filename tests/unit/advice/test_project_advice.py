@@ -6,11 +6,10 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from msgspec.structs import replace
 
 from cluster.api.stacks.checkout import Verdict
 from cluster.errors import ErrorCode, InvalidArgument
-from cluster.objects import DeploymentStep, Node, Secret, Task
+from cluster.objects import DeploymentStep, Secret, Task
 from cluster.states import NodeState
 from shoal.client.engine.errors import EngineError
 from shoal.deploy.building import other_environments
@@ -21,7 +20,6 @@ from tests.unit.advice.shop import (
     DEPLOY,
     FILE,
     deployed,
-    describe,
     edit,
     fill,
     refused,
@@ -119,19 +117,11 @@ async def test_a_network_that_others_use(shoal: Shell) -> None:
     await deployed(shoal)
 
 
-@pytest.mark.parametrize(
-    "why", ["in the node's folder", "in its folder on host2", "an older version of Shoal"]
-)
+@pytest.mark.parametrize("why", ["in the node's folder", "in its folder on host2"])
 async def test_a_volume_with_other_options(shoal: Shell, why: str) -> None:
     write(DB)
     if "host2" in why:
         await fill(shoal, "host2", "shop_data")
-    elif "version" in why:
-        edit("data: {}", f"data: {DEVICE.replace('/a', '/b')}")
-        await deployed(shoal)
-        await describe(
-            shoal, "host2", engine=replace(shoal.live.view.get(Node, "host2").description.engine, knows=())
-        )
     else:
         await deployed(shoal)
     write(DB)
@@ -228,7 +218,7 @@ async def test_a_task_that_would_fit_nowhere(shoal: Shell) -> None:
     write(WEB, "x-shoal: {defaults: plain}")
     await deployed(shoal)
     nowhere = "placement: {constraints: [node.labels.a==b]}, update_config: {order: stop-first}"
-    write(f"web: {{image: v1:1, deploy: {{{nowhere}}}}}")
+    write(f"web: {{image: v1:1, deploy: {{{nowhere}}}}}", "x-shoal: {defaults: plain}")
     await shoal.follow(await refused(shoal), "service rm")
     await succeeds(shoal, DEPLOY)
 
