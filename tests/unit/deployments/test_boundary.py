@@ -11,6 +11,7 @@ from cluster.errors import Conflict
 from cluster.objects import Secret, Service, Stack
 from cluster.objects.stacks.project import ProjectIdentity
 from shoal.cli.session import ProjectChoice, Session
+from shoal.client.engine.requests import Engine
 from tests.compatibility.routes import node_app, routes_of
 from tests.unit.deployments.command_line import Shell
 
@@ -61,6 +62,12 @@ async def shoal(live, tmp_path, monkeypatch, capsys):
     (tmp_path / "shop").mkdir()
     monkeypatch.chdir(tmp_path / "shop")
     monkeypatch.setattr("manager.controller.stack_leases.DURATION", 1 << 60)
+    get, no_volumes = Engine.get, {"Volumes": [], "Warnings": []}
+    monkeypatch.setattr(  # shoald has this route, not the manager
+        Engine,
+        "get",
+        lambda self, path, **q: no_volumes if path == "/shoal/local-volumes" else get(self, path, **q),
+    )
     Path("compose.yml").write_text(SHOP)
     Path("plain.yml").write_text('services: {web: {image: "v1:1"}}')
     shell = Shell(live, monkeypatch, capsys)
