@@ -74,6 +74,9 @@ def check_services(host: Machine, facts: Facts) -> None:
     eventually("web answers", lambda: host.fetch("host1", PORT) == ANSWER)
     web = host.container_of("web")
     assert [host.read(web, path) for path in ("/run/secrets/key", "/page")] == [SECRET, CONFIG]
+    if facts.born_in == 3:  # 0.2.0 gave a service without `restart` the condition none, as Compose does
+        assert host.get("/services/blog_db")["Spec"]["TaskTemplate"]["RestartPolicy"]["Condition"] == "none"
+        host.update("blog_db", "--force")
     for service in ("local", "replicated", "blog_db")[: facts.born_in]:  # each of these formats brought one
         container = host.container_of(service)
         assert host.read(container, "/data/file") == service
