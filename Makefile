@@ -37,7 +37,7 @@ RECOMMENDED := rsync btrfs haproxy restic
 # These packages of shoal also run on macOS and Windows.
 CLIENT := cli client commands compose deploy stack tools.migrate tools.provision tools.upgrade
 UNIT = -m pytest -q -n $(JOBS) --dist worksteal -m "not host and not playground and not realtime" $(UNIT_TESTS)
-UNIT_TESTS = tests/unit tests/stored/test_state.py
+UNIT_TESTS = tests/unit tests/stored
 # These depend most on the version of Python: asyncio, TLS, processes, imports, archives and the command line.
 VERSION_SENSITIVE := ca children client daemon files images manager tunnels \
   cli/test_client.py cli/test_commands.py cli/test_start.py

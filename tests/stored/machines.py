@@ -43,7 +43,7 @@ class Facts(msgspec.Struct):
 
 
 def names() -> list[str]:
-    """Return the machines' names: the commits that have run on each, in their order."""
+    """Return the machines' names. Each has the commits that have run on it, in their order."""
     return sorted(path.name.removesuffix(".tar.xz") for path in MACHINES.iterdir())
 
 
