@@ -81,7 +81,9 @@ def test_it_takes_over_a_stack_and_stops_at_a_canary(cluster: Cluster, tmp_path:
     code, result = deploy(cluster, file, "--prune")
     assert code == 4, result
     assert "deploy the remaining services" in result["Error"], result
-    assert cluster.docker("service", "ls", "--format", "{{.Name}}").split() == ["app_debug", "app_web"]
+    # The stack has become safe, so it prunes only after the canary's promotion.
+    names = cluster.docker("service", "ls", "--format", "{{.Name}}").split()
+    assert names == ["app_debug", "app_old", "app_web"]
 
 
 def test_it_warns_when_a_local_tag_names_a_new_image(cluster: Cluster, tmp_path: Path) -> None:
