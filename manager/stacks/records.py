@@ -31,7 +31,7 @@ def is_safe(view: View, name: str) -> bool:
 def read_expiry(view: View, name: str) -> ScheduledExpiry | None:
     """Return a stack's expiry."""
     stored = view.get(Stack, name)
-    return stored and stored.expiry
+    return stored.expiry if stored else None
 
 
 def all_expiries(view: View) -> dict[str, ScheduledExpiry]:
