@@ -341,7 +341,7 @@ class Dispatcher(ControlLoop):
             await channel.send(SessionRedirect(leader=self._leader_address(), managers=managers))
             return False
         if why := refusal_of(view, hello.description):
-            await self._refuse_older(peer.node_id, hello, why)
+            await self._refuse_older(peer.node_id, hello, str(why))
             return False
         if not again and not peer.relayed and many(view):
             chosen = self._relays.elsewhere(peer.node_id, len(self._term.sessions))

@@ -152,8 +152,7 @@ def _cause_and_advice(view: View, node: Node, observed: Observed) -> tuple[str, 
     if node.id in observed.left or joined_anew(view, node):
         return "it left the cluster", f"remove it from the node list with `shoal node rm {node.id}`"
     if why := refusal_of(view, node.description):
-        cause, _, way = why.partition(": ")
-        return cause, way
+        return why
     if (leader := _leader_without_address(view, observed)) is not None:
         return (
             f"it cannot reach the leader {leader.display_name}, which has lost its address",

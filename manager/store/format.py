@@ -4,6 +4,8 @@ A new cluster has the newest format. An upgraded one keeps the previous format, 
 versions, until an admin finalizes the upgrade. No other node may take part.
 """
 
+from typing import NamedTuple
+
 from cluster.objects import Node, NodeDescription
 from cluster.objects.formats import NEWEST_FORMAT, PREVIOUS_FORMAT, Format, format_of
 from manager.store.view import View
@@ -34,21 +36,32 @@ def needs_cold_upgrade(view: View) -> bool:
     return cluster_format(view) < PREVIOUS_FORMAT
 
 
-def refusal(view: View, format: int) -> str:
-    """Return why a node whose version has this format can't take part, and the way; "" if it can."""
+class Refusal(NamedTuple):
+    """A node can't take part for this cause, and this is the way to change that."""
+
+    cause: str
+    way: str
+
+    def __str__(self) -> str:
+        """Return both as one sentence."""
+        return f"{self.cause}: {self.way}"
+
+
+def refusal(view: View, format: int) -> Refusal | None:
+    """Return why a node whose version has this format can't take part, if it can't."""
     if format >= cluster_format(view):
-        return ""
-    wanted = Format(cluster_format(view)).release
+        return None
+    previous, wanted = PREVIOUS_FORMAT.release, Format(cluster_format(view)).release
     if format == PREVIOUS_FORMAT:
-        way = f"install Shoal {wanted} on it"
-        return f"it runs Shoal {PREVIOUS_FORMAT.release}, and the cluster's upgrade is finalized: {way}"
+        cause = f"it runs Shoal {previous}, and the cluster has the format of {wanted}"
+        return Refusal(cause, f"install Shoal {wanted} on it")
     way = f"stop its machine and start it on Shoal {wanted} ({_OLDER_CLUSTERS})"
-    return f"it runs a version before Shoal {PREVIOUS_FORMAT.release}: {way}"
+    return Refusal(f"it runs a version before Shoal {previous}", way)
 
 
-def refusal_of(view: View, description: NodeDescription) -> str:
-    """Return the `refusal` of a node; "" also for one that has not described itself yet."""
-    return refusal(view, format_of(description)) if description.engine.version else ""
+def refusal_of(view: View, description: NodeDescription) -> Refusal | None:
+    """Return the `refusal` of a node. One that has not described itself yet has none."""
+    return refusal(view, format_of(description)) if description.engine.version else None
 
 
 def older_nodes(view: View) -> list[Node]:

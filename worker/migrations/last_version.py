@@ -5,6 +5,7 @@ only when its predecessor can no longer open them. Up to 0.5.0 there is no such 
 0.5.0 from the versions before it.
 """
 
+from functools import partial
 from pathlib import Path
 from typing import TypeVar
 
@@ -92,8 +93,6 @@ def _is_before_0_5(data_root: Path, exec_root: Path) -> bool:
 
 
 def _read(path: Path, kind: type[T]) -> T | None:
-    """A damaged file proves nothing here; its owner reports it."""
-    try:
-        return msgspec.json.decode(path.read_bytes(), type=kind)
-    except (OSError, msgspec.MsgspecError):
-        return None
+    return read_or_report(
+        path, partial(msgspec.json.decode, type=kind), "it tells nothing of the last version"
+    )

@@ -7,12 +7,11 @@ machine's mount points. A file whose source is in none of these stays for a late
 import hashlib
 import os
 from collections.abc import Iterator
-from contextlib import suppress
 from pathlib import Path
 
 import msgspec
 
-from cluster.protocol.codec import UNREADABLE
+from cluster.system.state_files import read_or_report
 from worker.migrations.changes import Change, Remove, Write
 from worker.model.container import MountKind, decode_config
 from worker.runtime.directory import CONFIG
@@ -53,6 +52,6 @@ def _places(data_root: Path) -> Iterator[Place]:
 
 def _binds(data_root: Path) -> Iterator[Path]:
     for file in data_root.glob(f"containers/*/{CONFIG}"):
-        with suppress(OSError, *UNREADABLE):  # the runtime reports it
-            mounts = decode_config(file.read_bytes()).mounts
+        if config := read_or_report(file, decode_config, "its bound paths are not migrated"):
+            mounts = config.mounts
             yield from (each.source for each in mounts if each.kind is MountKind.BIND and each.source)

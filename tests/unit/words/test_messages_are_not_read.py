@@ -1,4 +1,4 @@
-"""No code decides by the wording of one of Shoal's own messages, but for those that repeat dockerd's."""
+"""No code decides by the wording of one of Shoal's own messages."""
 
 from pathlib import Path
 
@@ -8,7 +8,8 @@ from tests.unit.words.message_reading import readings
 
 ROOT = Path(__file__).parents[3]
 PACKAGES = ("cluster", "netplane", "worker", "manager", "shoal")
-FOR_DOCKERD = ("cluster/docker_messages.py",)
+FROZEN = ("cluster/docker_messages.py", "manager/migrations/sentences.py")
+"""These read the sentences of dockerd, and those that earlier versions have stored."""
 
 NOT_OURS = {
     "manager/acme/session.py:_refusal": "Let's Encrypt's",
@@ -34,7 +35,7 @@ RENDERING = {"shoal/cli/advised.py:addressed", "shoal/commands/services/explain.
 
 def test_no_code_reads_a_message_of_shoal() -> None:
     paths = (path.relative_to(ROOT) for package in PACKAGES for path in (ROOT / package).rglob("*.py"))
-    sources = {str(p): (ROOT / p).read_text() for p in paths if not str(p).startswith(FOR_DOCKERD)}
+    sources = {str(p): (ROOT / p).read_text() for p in paths if not str(p).startswith(FROZEN)}
     by_place = {f"{each.path}:{each.function}": each for each in readings(sources)}
     allowed = NOT_OURS.keys() | RENDERING
     assert [each for place, each in by_place.items() if place not in allowed] == [], "use a field or a code"
