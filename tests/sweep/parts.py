@@ -131,7 +131,6 @@ PARTS = (
             "playground/clients/test_prometheus.py",
             "playground/support_bundle/test_planted_secrets.py",
             "playground/test_ansible.py",
-            "playground/test_beside_swarm.py",
             "playground/test_encryption.py",
             "playground/test_full_disk.py",
             "playground/test_restore_undo.py",
