@@ -92,7 +92,7 @@ class Contents(NamedTuple):
 
     @property
     def cluster(self) -> Cluster:
-        """Return the backup's cluster object. `read_backup` has checked that there is one."""
+        """Return the backup's cluster object. `read_as_stored` has checked that there is one."""
         cluster = self.view.cluster()
         assert cluster is not None
         return cluster
@@ -150,14 +150,12 @@ def read_header(read: Callable[[int], bytes]) -> tuple[Header, bytes]:
     return head, encoded
 
 
-def read_backup(read: Callable[[int], bytes], secret: str) -> Contents:
-    """Read, decrypt and verify a whole state file, and return its contents in today's form.
+def read_as_stored(read: Callable[[int], bytes], secret: str) -> Contents:
+    """Read, decrypt and verify a whole state file, and return its contents.
 
     Raises Unauthorized for a wrong passphrase, DamagedBackup for a damaged file, and InvalidArgument for a
     file from a newer version of Shoal.
     """
-    from manager.migrations.chain import migrated  # shoald would load most of the manager at each start
-
     head, encoded = read_header(read)
     start = io.BytesIO(exactly(read, sealing.HEADER_SIZE))
     key = _key(head.scrypt, secret, sealing.sealed_with(start.getvalue()))
@@ -175,7 +173,7 @@ def read_backup(read: Callable[[int], bytes], secret: str) -> Contents:
     cluster = state.view.cluster()
     if cluster is None or cluster.id != head.cluster_id or not cluster.root_ca.certificate:
         raise DamagedBackup("the backup is incomplete: it lacks the cluster's settings or its CA certificate")
-    return Contents(head, migrated(state.view))
+    return Contents(head, state.view)
 
 
 def _key(scrypt: Scrypt, secret: str, key_id: str | None) -> bytes:

@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from cluster.api.backup import PassphraseResult
 from cluster.errors import FailedPrecondition, Unauthorized
 from cluster.objects.backup import BackupStore
-from manager.backup.file import Contents, read_backup
+from manager.backup.file import Contents
 from shoal.backup.manifest import TAG, tag_of
 from shoal.backup.restic import Repository
 from shoal.backup.restic_process import DeletionRefused, ResticError, WrongPassphrase

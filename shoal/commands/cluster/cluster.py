@@ -184,7 +184,7 @@ def _take(session: Session, body: Json, target: IO[bytes], secret: str, name: st
 
 
 def _verify(read: Callable[[int], bytes], secret: str, name: str) -> None:
-    from manager.backup.file import read_backup  # decrypting takes modules that other commands don't wait for
+    from manager.backup.reading import read_backup  # other commands don't wait for its modules
 
     contents = read_backup(read, secret)
     head = contents.head

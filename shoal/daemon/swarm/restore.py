@@ -20,7 +20,7 @@ from cluster.protocol.membership import Membership
 from cluster.protocol.messages import ManagerAddress
 from cluster.seams import Clock, Random
 from cluster.states import Role
-from manager.backup.file import Contents, read_backup
+from manager.backup.file import Contents
 from manager.keys.locks import lock_of
 from manager.raft.storage.disk import SystemDisk
 from shoal.daemon.membership import MembershipStore
@@ -51,6 +51,8 @@ async def receive(request: web.Request, file: Path) -> RestoreRequest:
 
 def verified(file: Path, secret: str) -> Contents:
     """Verify the whole backup, and return it. Raises Unauthorized, DamagedBackup."""
+    from manager.backup.reading import read_backup
+
     with file.open("rb") as source:
         return read_backup(source.read, secret)
 
