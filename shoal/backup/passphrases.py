@@ -57,6 +57,8 @@ async def open_state(repository: Repository, sealed: bytes, passphrase: str) -> 
 
     `passphrase` is tried first, and then the repository's former passphrases. Raises ShoalError.
     """
+    from manager.backup.reading import read_backup
+
     with contextlib.suppress(Unauthorized):
         return await asyncio.to_thread(read_backup, io.BytesIO(sealed).read, passphrase), passphrase
     for former in await former_passphrases(repository):

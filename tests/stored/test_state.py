@@ -33,7 +33,7 @@ from cluster.objects import (
 from cluster.objects.formats import NEWEST_FORMAT, PREVIOUS_FORMAT
 from cluster.rbac import digest
 from cluster.seams import SECOND, SystemClock
-from manager.backup.file import read_backup
+from manager.backup.reading import read_backup
 from manager.backup.restore import ManagerAddresses, restore
 from manager.keys.locks import Lock, parse_unlock_key
 from manager.migrations.chain import migrate, migrated

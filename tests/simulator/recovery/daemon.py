@@ -10,8 +10,9 @@ import msgspec
 from cluster.objects.backup import Backups, BackupSettings, BackupStore
 from cluster.volumes.catalog import Catalog
 from manager.api.app import OVERRIDES
-from manager.backup.file import Contents, read_backup, write_backup
+from manager.backup.file import Contents, write_backup
 from manager.backup.manifest import Manifest
+from manager.backup.reading import read_backup
 from shoal.backup.contents import ClusterContents
 from shoal.backup.manifest import write_manifest
 from shoal.backup.settings import Opened

@@ -9,7 +9,8 @@ from hypothesis import strategies as st
 
 from cluster.errors import InvalidArgument, ShoalError, Unauthorized
 from cluster.objects import Node, Secret, Service
-from manager.backup.file import DamagedBackup, check_passphrase, read_backup, read_header
+from manager.backup.file import DamagedBackup, check_passphrase, read_header
+from manager.backup.reading import read_backup
 from manager.store import snapshot
 from shoal.commands.backups.backup_store import read_as_written, read_passphrase, store_request
 from tests.unit.backup.samples import PASSPHRASE, backup, state

@@ -14,8 +14,9 @@ from cluster.pki.identity import check_identity
 from cluster.seams import SECOND, SystemClock
 from cluster.spec import NodeSpec
 from cluster.states import Role
-from manager.backup.file import Contents, read_backup
+from manager.backup.file import Contents
 from manager.backup.manifest import Manifest, Stored, VolumePart
+from manager.backup.reading import read_backup
 from manager.backup.restore import ManagerAddresses, restore
 from manager.backup.schedule import last_backed_up
 from manager.raft import Raft, TlsMaterial

@@ -6,7 +6,6 @@ import pytest
 from msgspec.structs import replace
 
 from cluster.objects import Cluster, Node, NodeStatus, ReplicatedVolume
-from cluster.objects.formats import FEATURES, REPLICATED_VOLUMES, Format
 from cluster.objects.replicated_volume import ReplicatedData
 from cluster.seams import SECOND
 from cluster.states import NodeState
@@ -31,7 +30,7 @@ class Restored:
 
     def __init__(self, names: str) -> None:
         self.tx, self.folders = Transaction(Store(ManualClock()).view()), {}
-        self.tx.create(Cluster(id="cluster", generation=1, format=Format(FEATURES[REPLICATED_VOLUMES])))
+        self.tx.create(Cluster(id="cluster", generation=1))
         for name in names:
             self.tx.create(replace(node(name), status=NodeStatus(reported=False)))
 
