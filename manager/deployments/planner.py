@@ -89,7 +89,7 @@ class Planner:
         own = with_kept_policies(view, self._stack, self._with_drivers(own))
         if self._policy.keeps_project_settings:
             own = [replace(each, spec=self._with_project_settings(each.spec)) for each in own]
-        if self._policy.keeps_files:
+        if context.deployment.safe:
             own = [replace(each, spec=self._with_kept_files(each.spec)) for each in own]
         gains_defaults = context.deployment.safe and not any(has_defaults(each.spec) for each in own)
         if not self._policy.is_restore or gains_defaults:
@@ -233,13 +233,11 @@ class Planner:
         return new
 
     def _with_kept_files(self, spec: ServiceSpec) -> ServiceSpec:
-        """Return `spec` with the default to keep files. A stored service that lacks it gets it in `draft`."""
+        """Return `spec` with the default to keep files, which no rollback or restore takes away. A stored
+        service that lacks it gets it in `draft`."""
         old = self._present.get(spec.name)
-        return (
-            spec
-            if old and KEEPS_FILES not in (old.spec.labels or ())
-            else service_drafts.with_kept_files(spec)
-        )
+        gets_it = KEEPS_FILES in (old.spec.labels or ()) if old else self._policy.keeps_files
+        return service_drafts.with_kept_files(spec) if gets_it else spec
 
     def _with_project_settings(self, spec: ServiceSpec) -> ServiceSpec:
         """Return `spec`, plus the settings of the service's previous version that only `shoal deploy` sets.

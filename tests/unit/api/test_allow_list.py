@@ -71,7 +71,6 @@ def test_every_label_and_option_is_classified() -> None:
         "shoal.encryption.rotation",
         "shoal.acme.stack",
         "shoal.acme.directory",
-        "shoal.project",  # the name of a config, before format 5
         "shoal.fallbacks",  # a field of a stored registry login
         "shoal.gw-priority",  # a driver option of a network attachment
     }

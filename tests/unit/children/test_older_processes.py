@@ -16,7 +16,6 @@ from netplane.relays import ipv6
 from netplane.relays.http_proxy import HttpProxy
 from netplane.relays.supervisor import RelaySupervisor, end_all
 from shoal.tools.doctor.listening import is_ours
-from shoal.tools.playground.processes import parse_command_line
 
 Start = Callable[..., "subprocess.Popen[bytes]"]
 FIRST, SECOND = ("-m",), ("-I", "/opt/shoal/cluster/children.py", "-m")
@@ -85,10 +84,8 @@ def test_haproxy_is_found_by_its_mark(start: Start, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("before", [FIRST, SECOND])
-def test_managers_and_playground_supervisors_are_recognised(before: tuple[str, ...]) -> None:
+def test_managers_are_recognised(before: tuple[str, ...]) -> None:
     assert is_ours(["python", *before, "manager", "--node-id=a"])
-    words = ("python", *before, "shoal.playground.supervisor", "/var/lib/playground", "host1", "")
-    assert parse_command_line("\0".join(words).encode()) == ("/var/lib/playground", "host1")
 
 
 @pytest.mark.parametrize("module", CHILDREN)

@@ -24,6 +24,7 @@ def shop(engine: FakeEngine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) ->
 
     engine.on("GET", "/shoal/logs", search)
     engine.on("POST", "/shoal/tunnel", tunnel)
+    engine.on("POST", "/shoal/stacks/shop-staging/verdict", {"Settled": True})
     return Shop(engine, tmp_path, monkeypatch)
 
 

@@ -35,7 +35,7 @@ SERVICE["Spec"] |= {"Labels": LABELS, "TaskTemplate": {"ContainerSpec": {"Image"
 SERVICE["UpdateStatus"] = {"State": "paused", "Message": BAD, "StartedAt": TIME}
 CONFIG = {"ID": "c1", "CreatedAt": TIME, "UpdatedAt": TIME, "Spec": {"Name": "conf", "Labels": LABELS}}
 CHANGE = {"Time": TIME, "Version": 3, "User": BAD, "Address": "unix", "Action": "update", "Kind": "service"}
-CHANGE |= {"Name": "web", "Differences": [BAD]}
+CHANGE |= {"Name": "web", "Differences": [BAD], "Notable": [BAD]}
 EXPLAINED = {"ID": "t1", "Summary": BAD, "Profile": {"Text": BAD}, "Why": [BAD], "Advice": [BAD]}
 OVERVIEW: dict[str, Any] = {
     "Note": BAD,
@@ -69,6 +69,7 @@ ANSWERS: dict[str, Any] = {
         {"Id": "c1", "Image": BAD, "Command": BAD, "Created": 0, "Status": BAD, "Names": [BAD]}
     ],
     "GET /images/json": [{"Id": "sha256:aa", "RepoTags": [f"{BAD}:1"], "Created": 0, "Size": 1}],
+    "GET /shoal/expiries": [],
     "GET /shoal/audit": [CHANGE],
     "GET /shoal/history": [CHANGE],
     "GET /shoal/history/changes": {"Changes": [CHANGE]},

@@ -32,6 +32,7 @@ stops_at_crash_loop     yes         no            yes         yes
 revives_services        yes         no            yes         yes
 limits_cron_retries     safe        safe          no          no
 keeps_project_settings  no          safe          no          no
+keeps_files             safe        safe          no          no
 is_rollback             no          no            yes         no
 is_restore              no          no            no          yes
 """

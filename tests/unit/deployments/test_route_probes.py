@@ -6,8 +6,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from cluster.protocol.usage import NO_ANSWER, NOT_SENT, NodeUsage, Probe, ProbeResult
-from manager.dispatcher.queries.usages import Usages
+from cluster.protocol.usage import NO_ANSWER, Probe, ProbeResult
 from tests.fakes.clock import ManualClock, settle
 from worker.agent.route_probes import Prober, Response, response_of
 
@@ -75,11 +74,3 @@ async def test_requests_do_not_pile_up_on_a_slow_page(monkeypatch: pytest.Monkey
     answer.set_result(Response(200))
     await settle()
     assert (await status(), send.call_count) == (200, 2)
-
-
-def test_nothing_waits_for_the_probe_of_an_older_node() -> None:
-    usages = Usages(clock := ManualClock())
-    usages.probe("web", Probe("node", "task", 80, "shop.test"))
-    usages.look({"node": Mock()})
-    usages.answered("node", NodeUsage(at=1))
-    assert usages.answers()["web"].probes == ((clock.now(), NOT_SENT),)

@@ -13,7 +13,7 @@ from shoal.client.engine.errors import EngineError
 from shoal.client.engine.requests import Engine
 from tests.unit.deployments.command_line import Shell
 from tests.unit.deployments.live import Live
-from tests.unit.deployments.test_data_loss import fill
+from tests.unit.deployments.stack_data import change
 
 FILE = "services: {web: {image: 'v1:1', depends_on: [db]}, db: {image: 'v1:1'}}"
 DEPLOY = "stack deploy --wait --resolve-image never compose.yml shop"
@@ -147,7 +147,7 @@ async def test_an_empty_volume_in_place_of_data_needs_the_flag(shoal: Shell, liv
     text = "services: {db: {image: 'v1:1', volumes: ['%s:/d']}}\nvolumes: {data: {}, new: {}}"
     write(text % "data")
     await shoal.deploy()
-    await fill(live, "shop_data")
+    await change(live, "host1", local_volumes={"shop_data": 1})
     write(text % "new")
     for line in ("plan stack compose.yml shop", DEPLOY):
         refused = await shoal(line)

@@ -12,13 +12,9 @@ from tests.unit.deployments.live import Live, migration, service
 from tests.unit.deployments.shop import ONCE, running
 
 
-def own_rule(*_: object) -> bool:
-    raise AssertionError("the client has judged by itself")
-
-
 async def look(live: Live, name: str = "web") -> Convergence:
     engine = Engine(f"tcp://127.0.0.1:{live.api.client.port}")
-    return await asyncio.to_thread(observe_all, engine, {name: live.service(name).id}, own_rule)
+    return await asyncio.to_thread(observe_all, engine, {name: live.service(name).id})
 
 
 async def test_a_service_is_ready_when_it_runs_and_proven_later(live: Live) -> None:

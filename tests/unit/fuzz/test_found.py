@@ -69,7 +69,7 @@ def entries(tar: bytes) -> list[Entry]:
 
 def test_raft_a_text_that_is_not_utf8() -> None:
     with pytest.raises(BadFrame):
-        FrameReader().feed(encode(Hello(address="ab")).replace(b"ab", b"\xff\xff"))
+        FrameReader().feed(encode(Hello(address="ab", generation=0)).replace(b"ab", b"\xff\xff"))
 
 
 @pytest.mark.parametrize("header", ["x" + " " * 60_000 + "\x01", "a" * 60_000])

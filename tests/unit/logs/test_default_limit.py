@@ -3,10 +3,9 @@
 import random
 
 from cluster.objects import Cluster, Service
-from cluster.seams import SECOND
 from manager.orchestrator.snapshot import TaskFactory
-from tests.fakes.relaying import Agent
-from tests.unit.dispatcher.test_relay import managers  # noqa: F401
+from tests.fakes.dispatching import Cluster as Leading
+from tests.fakes.dispatching import running
 from worker.logs.rotation import bounded
 from worker.model.container import LogConfig
 
@@ -22,7 +21,10 @@ def test_the_tasks_of_an_upgraded_cluster_ask_for_the_limit():
     assert factory.new_task(Service(id="s"), 1).bounded_log
 
 
-async def test_the_welcome_asks_for_the_limit(managers):  # noqa: F811
-    agent = Agent(managers.all["a"], "n1")
-    await managers.pass_time(SECOND // 10)
-    assert agent.listen()[0].bounded_logs
+async def test_the_welcome_asks_for_the_limit():
+    leader = Leading()
+    await leader.nodes("n1")
+    async with running(leader):
+        agent = await leader.agent("n1")
+        await leader.talk()
+        assert agent.messages[0].bounded_logs

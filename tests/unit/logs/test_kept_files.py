@@ -4,7 +4,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.unit.logs.test_files import stamp
 from worker.docker_root import DockerRoot
 from worker.logs.cursor import Cursor, Position
 from worker.logs.files import log_files
@@ -15,6 +14,10 @@ from worker.migrations.unlimited_logs import keep_unlimited_logs
 from worker.model.container import ContainerConfig, LogConfig, encode_config
 
 POLICY = RotationPolicy(500, 3)
+
+
+def stamp(nanoseconds):
+    return f"2023-11-14T22:13:20.{nanoseconds:09}+00:00"
 
 
 def container(root: Path, **options: str) -> Path:

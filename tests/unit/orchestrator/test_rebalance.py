@@ -29,6 +29,7 @@ from cluster.spec import (
 )
 from cluster.states import Availability, NodeState, TaskState, UpdateState
 from cluster.validation.combinations import check_extensions, precedence_warnings
+from manager.admission.revisions import respecified
 from manager.controller.plan import Plan
 from manager.orchestrator.rebalance import moves
 from manager.orchestrator.rebalancer import Rebalancer, is_rebalanced
@@ -347,7 +348,8 @@ def test_an_update_keeps_to_its_pace_among_tasks_that_move(
     cluster.work()
     for old in cluster.running():
         cluster.put(Move.of(old, service, cluster.factory, cluster.now, "a user moves it").task)
-    cluster.service(replace(spec(replicas=3, image="v2"), update_config=config, labels=labels))
+    new = replace(spec(replicas=3, image="v2"), update_config=config, labels=labels)
+    cluster.put(respecified(cluster.view, cluster.view.get(Service, service.id), new, cluster.now))
     cluster.settle()
     assert [task.spec.container_spec.image for task in cluster.tasks()].count("v2") == 1
     assert sum(not task.desired_state.stops for task in cluster.running()) >= 2

@@ -4,7 +4,6 @@ import pytest
 from msgspec.structs import replace
 
 from cluster.errors import InvalidArgument
-from cluster.extensions.depends_on import NEVER_HEALTHY
 from cluster.objects import ContainerStatus, TaskStatus
 from cluster.spec import (
     ContainerSpec,
@@ -16,7 +15,7 @@ from cluster.spec import (
     ServiceSpec,
     TaskSpec,
 )
-from cluster.states import NodeState, RestartCondition, TaskState
+from cluster.states import NodeState, RestartCondition, TaskReason, TaskState
 from manager.orchestrator.start_order import check_circle, waits_for
 from tests.fakes.world import World
 
@@ -192,7 +191,7 @@ def test_a_task_that_ended_before_its_checks_passed_has_completed_and_was_never_
     cluster.service(spec("web", "db:service_healthy"))
     cluster.go_on()
     (task,) = cluster.tasks("db")
-    cluster.put(replace(task, status=TaskStatus(state=TaskState.COMPLETE, message=NEVER_HEALTHY)))
+    cluster.put(replace(task, status=TaskStatus(state=TaskState.COMPLETE, reason=TaskReason.NEVER_HEALTHY)))
     assert (cluster.waits("after"), cluster.waits("web")) == ([], ["db to be healthy"])
 
 

@@ -184,11 +184,3 @@ async def test_a_summary_affects_the_stacks_of_its_parts(scene: Scene) -> None:
     for node_id in ("m2", "m3", "m4", "m5", "n1", "n2", "n3"):
         await scene.lose(node_id)
     assert await shown(scene, "blog") == ["node-down further nodes"]
-
-
-def test_with_older_managers_the_causes_are_shown() -> None:
-    rows = [
-        {"Key": key, "Kind": "any", "Stack": stack, "PartOf": cause}
-        for key, stack, cause in (("node/1", "", ""), ("node/2", "", ""), ("service/1", "shop", "node/2"))
-    ]
-    assert of_stack(rows, "shop") == rows[1:]

@@ -203,6 +203,7 @@ def furnish(engine: FakeEngine) -> None:
     """Let the engine be a manager of the cluster."""
     engine.version = "1.55"
     _more(engine)
+    engine.on("GET", "/shoal/expiries", [])
     services = [
         {
             "ID": f"id-{spec['Name']}",
