@@ -14,7 +14,7 @@ from tests.unit.deployments.shop import ONCE, running
 
 async def look(live: Live, name: str = "web") -> Convergence:
     engine = Engine(f"tcp://127.0.0.1:{live.api.client.port}")
-    return await asyncio.to_thread(observe_all, engine, {name: live.service(name).id})
+    return await asyncio.to_thread(observe_all, engine, {name: live.service(name).id}, proven=True)
 
 
 async def test_a_service_is_ready_when_it_runs_and_proven_later(live: Live) -> None:
