@@ -74,7 +74,7 @@ ANSWERS: dict[str, Any] = {
     "GET /shoal/history": [CHANGE],
     "GET /shoal/history/changes": {"Changes": [CHANGE]},
     "POST /shoal/rollback/plan": CHANGE
-    | {"FailedSteps": [], "Changes": [CHANGE], "Sentences": [BAD], "Lost": [BAD]},
+    | {"Steps": [], "FailedSteps": [], "Changes": [CHANGE], "Sentences": [BAD], "Lost": [BAD]},
     "POST /shoal/plan": {"Sentences": [BAD]},
     "GET /shoal/services/web/explain": EXPLAINED | {"Tasks": [EXPLAINED]},
     "GET /shoal/tasks/web.1/explain": EXPLAINED,
