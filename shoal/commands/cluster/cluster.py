@@ -184,9 +184,9 @@ def _take(session: Session, body: Json, target: IO[bytes], secret: str, name: st
 
 
 def _verify(read: Callable[[int], bytes], secret: str, name: str) -> None:
-    from manager.backup.reading import read_backup  # other commands don't wait for its modules
+    from manager.backup.file import read_as_stored  # other commands don't wait for its modules
 
-    contents = read_backup(read, secret)
+    contents = read_as_stored(read, secret)
     head = contents.head
     taken = datetime.fromtimestamp(head.taken_at / SECOND, UTC)
     counted = ", ".join(f"{count} {kind}" for kind, count in contents.summary().items())
