@@ -4,16 +4,20 @@ The daemons have no quick timers, because the stories are about the default ones
 """
 
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
 from typing import NamedTuple
 
 from shoal.tools.playground.layout import CLIENT
 from tests.compare.behaviour.events import EVENTS
-from tests.compare.behaviour.scenes import HERE, Scene
+from tests.compare.behaviour.scenes import HERE, Scene, Story
 from tests.support.cluster import Cluster
 
 SHOAL_COMPOSE = "shoal compose"
+AT_ONCE = 5
+"""So many stories run up to their first event side by side. With twenty on two cores, the stories mostly ask
+again and again, and the daemons get too little time to answer."""
 
 
 class Seen(NamedTuple):
@@ -90,10 +94,16 @@ def play(scene: Scene, cluster: Cluster, folder: Path, compose: str = SHOAL_COMP
     failure = _Script(cluster, "given", scene.given, folder, compose).failure()
     assert not failure, failure
     with ExitStack() as stack:
-        scripts = {}
-        for story in scene.stories:
-            scripts[story.name] = _Script(cluster, story.name, story.script, folder, compose)
-            stack.callback(scripts[story.name].close)
+        starting = ThreadPoolExecutor(AT_ONCE)
+        stack.callback(starting.shutdown, wait=False, cancel_futures=True)
+
+        def start(story: Story) -> tuple[str, _Script]:
+            script = _Script(cluster, story.name, story.script, folder, compose)
+            stack.callback(script.close)
+            script.awaited()
+            return story.name, script
+
+        scripts = dict(starting.map(start, scene.stories))
         for event in scene.events:
             waiting = [script for script in scripts.values() if script.awaited() == event]
             EVENTS[event](cluster)

@@ -51,7 +51,7 @@ def test_a_conmon_that_is_too_old_is_told_in_its_own_words(tmp_path: Path) -> No
     old.write_text(OLD_CONMON)
     old.chmod(0o755)
     code = (
-        "import sys; from pathlib import Path; from shoal.doctor import trials;"
+        "import sys; from pathlib import Path; from shoal.tools.doctor import trials;"
         "print(trials.run(('container',), Path(sys.argv[1]))[0]['container'])"
     )
     script = 'mount --bind "$0" "$(command -v conmon)" && exec "$@"'

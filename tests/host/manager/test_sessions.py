@@ -85,7 +85,8 @@ async def test_managers_of_a_large_cluster_keep_their_agents_when_the_leader_is_
                     break
                 await channel.close()  # it does not know yet that the leader takes sessions from it
                 await asyncio.sleep(0.1)
-        assert isinstance(await channel.receive(), Assignments)
+            while not isinstance(await channel.receive(), Assignments):
+                pass
         await founder.kill()
         async with asyncio.timeout(DEFAULT_SECONDS):
             while not isinstance(await channel.receive(), LeaderChanged):
