@@ -5,6 +5,7 @@ from typing import Protocol
 from cluster.errors import Unavailable
 from cluster.seams import MILLISECOND, SECOND
 from manager.api.access import Managers, Read, SelfLeads
+from manager.explain.formatting import host
 from manager.failover.downtime import Downtime
 from manager.member import Member
 from manager.raft import NotLeader
@@ -64,7 +65,9 @@ class Reader(Member):
             if not needs_cold_upgrade(view := self._view()):
                 return Read(view, managers, confirmed=True)
             await self.clock.sleep(_CATCH_UP)  # a new leader may be migrating it
-        raise Unavailable(NO_ROLLING)
+        older = [host(view, peer.node_id) for peer in self.raft.status().peers if peer.older]
+        named = f". Managers on the old version: {', '.join(sorted(older))}" if older else ""
+        raise Unavailable(NO_ROLLING + named)
 
     def own_read(self) -> Read:
         """Return the state as it is here."""

@@ -80,7 +80,7 @@ class Manager:
         )
         self.running: list[asyncio.Task[None]] = [asyncio.create_task(self.relay.run())]
         self.leading: asyncio.Task[None] | None = None
-        self.old = False
+        self.takes_no_relays = False
         """Of a version that takes no sessions from other managers."""
         self.wires: list[MemoryWire] = []
 
@@ -173,7 +173,7 @@ class Spread:
     async def dial(self, asking: str, address: str) -> MemoryWire:
         """A connection from one manager to another."""
         manager = self.all[address.partition(":")[0]]
-        if manager.old:
+        if manager.takes_no_relays:
             raise Unavailable("404")
         mine, theirs = MemoryWire(), MemoryWire()
         mine.other, theirs.other = theirs, mine

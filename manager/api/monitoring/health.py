@@ -5,14 +5,13 @@
 
 import asyncio
 import os
-from collections.abc import Container, Iterable
+from collections.abc import Iterable
 from contextlib import suppress
 from http import HTTPStatus
 from pathlib import Path
 from typing import Protocol
 
 import aiohttp
-import msgspec
 from aiohttp import web
 from msgspec.structs import replace
 
@@ -34,7 +33,7 @@ from manager.problems.accidents.outdated import RESTART_NEEDED
 from manager.raft import NotLeader, Raft
 from manager.raft.storage.disk_reserve import full_reason
 from manager.store import View
-from manager.store.format import reminders
+from manager.store.format import needs_cold_upgrade, reminders
 
 LEADER_TIMEOUT_SECONDS = 4.0
 """The leader itself waits two seconds for silent managers."""
@@ -64,6 +63,8 @@ async def cluster_health(request: web.Request) -> web.StreamResponse:
     """
     manager: Diagnosed = request.app[ACCESS]  # type: ignore[assignment]
     only_managers = strict_flag(request, "managers")
+    if manager.known_leader() and needs_cold_upgrade(manager.own_read().view):
+        await manager.confirmed()  # this refuses while an old manager holds up the migration
     if not (only_managers or manager.leading()) and (response := await _of_leader(request)) is not None:
         return response
     health, view = await manager.cluster_health(), manager.own_read().view
@@ -94,7 +95,7 @@ def _with_planned_work(problems: Iterable[Problem], view: View, now: int) -> lis
 
 
 async def _of_leader(request: web.Request) -> web.Response | None:
-    """Return the leader's response; None if there is none in time, or of a release without the list."""
+    """Return the leader's response; None if there is none in time."""
     access = request.app[ACCESS]
     if FORWARDED in request.headers:
         raise NotLeader(access.known_leader() or None)
@@ -102,15 +103,9 @@ async def _of_leader(request: web.Request) -> web.Response | None:
         with suppress(ShoalError, SelfLeads, TimeoutError, aiohttp.ClientError):
             async with asyncio.timeout(LEADER_TIMEOUT_SECONDS):
                 response = await access.forward(request)
-            if isinstance(response, web.Response) and "ProblemDetails" in _fields(response):
+            if isinstance(response, web.Response) and response.status == HTTPStatus.OK:
                 return response
     return None
-
-
-def _fields(response: web.Response) -> Container[str]:
-    if response.status != HTTPStatus.OK or not isinstance(response.body, bytes):
-        return ()
-    return msgspec.json.decode(response.body, type=dict[str, msgspec.Raw])
 
 
 def own_health(access: Access, raft: Raft, advertised: str, state_dir: Path, expires: int) -> ManagerHealth:

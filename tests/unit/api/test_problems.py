@@ -115,7 +115,7 @@ async def test_any_problem_but_planned_work_degrades_the_cluster_and_not_its_man
 
 
 @pytest.mark.usefixtures("managers_are_well")
-@pytest.mark.parametrize("leader", ["answers", "is older", "is lost", "hangs"])
+@pytest.mark.parametrize("leader", ["answers", "refuses", "is lost", "hangs"])
 async def test_a_follower_gives_the_leader_s_health_or_else_its_own(
     api: Api, monkeypatch: pytest.MonkeyPatch, leader: str
 ) -> None:
@@ -124,7 +124,7 @@ async def test_a_follower_gives_the_leader_s_health_or_else_its_own(
             raise Unavailable("no leader")
         if leader == "hangs":
             await asyncio.Event().wait()
-        return answer({"Status": "the leader's"} | ({"ProblemDetails": []} if leader == "answers" else {}))
+        return answer({"Status": "the leader's"}) if leader == "answers" else web.Response(status=503)
 
     await unplaced(api, "a_web", "a")
     monkeypatch.setattr(api.manager, "leading", lambda: False)

@@ -187,9 +187,9 @@ async def test_an_agent_that_does_not_read_holds_up_no_other(managers: Spread) -
     assert slow.listen().count(VolumesChanged()) == told
 
 
-async def test_a_leader_of_an_older_version_gets_the_agents_themselves(managers: Spread) -> None:
+async def test_a_leader_that_a_follower_cannot_reach_gets_the_agents_themselves(managers: Spread) -> None:
     agent = await joined(managers, "b", "n1")
-    managers.all["c"].old = True
+    managers.all["c"].takes_no_relays = True
     await managers.lead("c")
     await managers.pass_time(SECOND)
     assert kinds(agent.listen()) == [LeaderChanged]

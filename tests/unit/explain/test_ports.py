@@ -1,6 +1,5 @@
 """A service and its tasks say which nodes don't open its ports, and who has them there."""
 
-import msgspec
 import pytest
 from msgspec.structs import replace
 
@@ -69,12 +68,6 @@ def test_nodes_that_are_down_have_none() -> None:
     take(story, TakenPort(protocol="tcp", port=8080, holder="nginx (process 12)"))
     story.world.set_node("b", NodeState.DOWN)
     assert told(story)[0] == []
-
-
-def test_nodes_of_older_versions_tell_of_none() -> None:
-    assert msgspec.msgpack.decode(msgspec.msgpack.encode({"hostname": "b"}), type=NodeDescription) == (
-        NodeDescription(hostname="b")
-    )
 
 
 LOCAL = {"shoal.publish.policy": "local"}

@@ -140,11 +140,11 @@ def test_a_damaged_batch_is_named():
 
 
 class Node:
-    """A node whose tasks all have this log, with both ends of its session. An older one knows no window."""
+    """A node whose tasks all have this log, with both ends of its session."""
 
-    def __init__(self, broker, path, *, older=False):
+    def __init__(self, broker, path):
         self.id = self.node_id = "n"
-        self.broker, self.path, self.older, self.sent = broker, path, older, []
+        self.broker, self.path, self.sent = broker, path, []
         self.server = LogServer(TaskLogs(self))
         self.server.reset(self.Channel(self))
 
@@ -166,10 +166,9 @@ class Node:
         if isinstance(message, LogCancel):
             self.server.cancel(message.request)
         elif isinstance(message, LogRead):
-            assert not self.older
             self.server.read(message)
         else:
-            self.server.begin(replace(message, window=0) if self.older else message)
+            self.server.begin(message)
 
     def read(self, request=REQUEST, tasks=("t",)):
         return aclosing(self.broker.read(request, {"n": ("n", tasks)}, lambda _: self))
@@ -189,16 +188,15 @@ async def test_a_node_waits_for_a_slow_reader_however_long_the_logs_are(tmp_path
     assert lines == {task: list(range(5000)) for task in "tu"}
 
 
-@pytest.mark.parametrize(("older_node", "window"), [(True, WINDOW), (False, 0)])
-async def test_an_older_node_or_manager_goes_line_by_line(tmp_path, older_node, window):
-    node = Node(LogBroker(), write(tmp_path, 3000), older=older_node)
-    async with node.read(replace(REQUEST, window=window)) as chunks:
+async def test_a_request_without_a_window_goes_line_by_line(tmp_path):
+    node = Node(LogBroker(), write(tmp_path, 3000))
+    async with node.read(replace(REQUEST, window=0)) as chunks:
         assert [int(chunk.data) async for chunk in chunks] == list(range(3000))
 
 
-async def test_an_older_node_fails_a_reader_that_is_too_slow(tmp_path):
-    node = Node(LogBroker(), write(tmp_path, 9000, text=b" " * 1000), older=True)
-    async with node.read() as chunks:
+async def test_a_request_without_a_window_fails_a_reader_that_is_too_slow(tmp_path):
+    node = Node(LogBroker(), write(tmp_path, 9000, text=b" " * 1000))
+    async with node.read(replace(REQUEST, window=0)) as chunks:
         await anext(chunks)
         while sum(node.sent[1:]) <= MAX_BUFFERED + node.sent[0]:
             if not node.server._requests:

@@ -2,17 +2,22 @@
 
 import asyncio
 import random
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
+from msgspec.structs import replace
 
 from cluster.cancellation import cancel_and_wait
 from cluster.objects import Cluster
 from cluster.objects.formats import NEWEST_FORMAT, PREVIOUS_FORMAT
 from manager.migrations.leader import migrate_as_leader
 from manager.raft.status import PeerStatus, RaftStatus
+from manager.reader import Reader
 from manager.store import Store
 from tests.fakes.clock import ManualClock, settle
 from tests.fakes.proposer import LocalProposer
+from tests.unit.api.manager import start
 
 
 class Leading:
@@ -47,3 +52,23 @@ async def test_the_controllers_start_only_on_a_migrated_state(format, older, aft
     assert (proposer.index > 1) == (after == NEWEST_FORMAT)
     assert raft.handed_to == handed_to
     await cancel_and_wait(preparing)
+
+
+class Waiting(Reader):
+    """A manager of this version beside one that still runs an old version."""
+
+    def __init__(self, store):
+        self.store, self.raft, self.clock = store, Leading((False, True)), SimpleNamespace(sleep=AsyncMock())
+        self._confirmed, self._view = AsyncMock(), store.view
+
+
+async def test_health_refuses_and_names_the_manager_that_holds_up_the_migration(monkeypatch):
+    api = await start()
+    async with api.client:
+        await api.node("c", "forgotten")
+        store = api.manager.store
+        await store.update(lambda tx: tx.update(replace(tx.cluster(), format=PREVIOUS_FORMAT - 1)))
+        monkeypatch.setattr(api.manager, "confirmed", Waiting(store).confirmed)
+        status, said = await api("GET", "/shoal/cluster/health")
+    assert status == 503
+    assert "forgotten" in said["message"]

@@ -2,12 +2,10 @@
 
 from collections import deque
 
-import msgspec
 import pytest
 
 from cluster.seams import MILLISECOND, SECOND
 from manager.raft.pace import MAX_ADAPTED, REMEMBERED
-from manager.raft.peers import wire
 from manager.raft.status import ELECTIONS_WINDOW, RaftStatus
 from tests.fakes.raft_world import World
 
@@ -166,17 +164,3 @@ def test_elections_are_counted_for_a_time_and_transfers_are_not():
     assert max(world.status(id).silence.length for id in "ABC") <= 6 * SECOND + 4 * STEP
     world.clock.time += ELECTIONS_WINDOW
     assert [world.status(id).elections for id in "ABC"] == [0] * 3
-
-
-def test_an_earlier_release_reads_the_leaders_message_and_the_other_way_round():
-    class AppendEntries(wire.Message):
-        term: int
-        commit_index: int
-        previous_index: int
-        previous_term: int
-        entries: list[tuple[bytes, int, int]]
-
-    earlier = AppendEntries(1, 2, 3, 4, [])
-    frame = wire.encode(wire.AppendEntries(1, 2, 3, 4, [], SECOND))
-    assert msgspec.msgpack.decode(frame[4:], type=AppendEntries) == earlier
-    assert wire.FrameReader().feed(wire.encode(earlier)) == [wire.AppendEntries(1, 2, 3, 4, [], 0)]
