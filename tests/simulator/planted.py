@@ -216,7 +216,7 @@ PLANTS: dict[str, Plant] = {
     "a copy takes over without its node's release": Plant(
         lambda: [
             rewritten(manager.replicated_volumes.states, "role", "not promises or", "True or"),
-            (tests.simulator.checks, "illegal", lambda nodes, old, new: ""),  # so that two writers are seen
+            (tests.simulator.checks, "illegal", lambda old, new: ""),  # so that two writers are seen
         ],
         OUTAGES,
         60.0,
