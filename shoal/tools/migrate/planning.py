@@ -1,12 +1,16 @@
 """Plans one step for each object that a cluster needs to match a swarm. It does no I/O."""
 
 from collections.abc import Collection, Iterator
+from contextlib import suppress
 from dataclasses import dataclass
 from enum import Enum
+from ipaddress import IPv4Network, IPv6Network, ip_network
+from itertools import product
 
 from shoal.client.engine.requests import Json
 from shoal.tools.migrate.differences import MISSING, Difference, of_values
-from shoal.tools.migrate.swarm import Swarm
+from shoal.tools.migrate.folder import FILE
+from shoal.tools.migrate.swarm import Swarm, network_names
 
 
 class Action(Enum):
@@ -45,8 +49,14 @@ def steps(wanted: Swarm, present: Swarm, values: Collection[str]) -> Iterator[St
     """
     yield _settings(wanted, present)
     yield from _nodes(wanted, present)
-    for name, spec in wanted.networks.items():
-        yield _object("network", name, spec, present.networks)
+    unmade = set()
+    # Those without a subnet come last, or they might get one that a later network names.
+    for name, spec in sorted(wanted.networks.items(), key=lambda each: not any(_subnets(each[1]))):
+        step = _object("network", name, spec, present.networks)
+        if step.action is Action.CREATE and (clash := _clash(spec, present)):
+            unmade.add(name)
+            step = Step("network", name, Action.LACKS, spec, lacks=clash)
+        yield step
     for name, spec in wanted.configs.items():
         yield _object("config", name, spec, present.configs)
     absent = set()
@@ -60,10 +70,26 @@ def steps(wanted: Swarm, present: Swarm, values: Collection[str]) -> Iterator[St
         yield step
     for name, spec in wanted.services.items():
         step = _object("service", name, spec, present.services)
-        lacks = sorted(absent & _secrets(spec))
-        if step.action is Action.CREATE and lacks:
-            step = Step("service", name, Action.LACKS, spec, lacks=f"needs secret {', '.join(lacks)}")
+        lacking = {"secret": absent & _secrets(spec), "network": unmade.intersection(network_names(spec))}
+        needs = [f"{kind} {', '.join(sorted(names))}" for kind, names in lacking.items() if names]
+        if step.action is Action.CREATE and needs:
+            step = Step("service", name, Action.LACKS, spec, lacks=f"needs {' and '.join(needs)}")
         yield step
+
+
+def _clash(spec: Json, present: Swarm) -> str:
+    """Two clusters give their first networks the same subnets, so this is usual once both have a stack."""
+    for name, other in present.networks.items():
+        for subnet, taken in product(_subnets(spec), _subnets(other)):
+            if subnet.overlaps(taken):
+                return f"network {name} has its subnet {subnet}: delete its IPAM in {FILE} to get a free one"
+    return ""
+
+
+def _subnets(spec: Json) -> Iterator[IPv4Network | IPv6Network]:
+    for each in (spec.get("IPAM") or {}).get("Config") or ():
+        with suppress(ValueError):  # the cluster refuses it, and says why
+            yield ip_network(str(each.get("Subnet")))
 
 
 def _secrets(spec: Json) -> set[str]:

@@ -5,7 +5,9 @@ from pathlib import Path
 
 import pytest
 
+from shoal.tools.migrate import folder as files
 from shoal.tools.migrate.pausing import is_paused
+from shoal.tools.migrate.swarm import network_names
 from tests.unit.migrate.conftest import FakeCluster, Run, replicas
 
 
@@ -177,3 +179,20 @@ services:
         "12: services.web.TaskTemplate.Placement.MaxReplicas: this is a text, but it must be a whole number",
     ]
     assert (done.status, new.objects["services"]) == (2, {})
+
+
+def test_a_taken_subnet_is_seen_in_the_plan_and_its_remedy_works(
+    run: Run, folder: str, secrets: str, new: FakeCluster
+) -> None:
+    swarm = files.load(Path(folder))
+    (name,) = network_names(swarm.services["shop_db"])
+    new.keep("networks", {**swarm.networks[name], "Id": "x", "Name": "other", "Scope": "swarm"})
+    planned = run("write", "--plan", "--secrets", secrets, folder).out
+    assert f"network {name}: is created" not in planned
+    assert "service shop_db: is created" not in planned
+    assert "other" in planned
+
+    swarm.networks[name].pop("IPAM")
+    files.save(swarm, Path(folder), force=True)
+    assert run("write", "--secrets", secrets, folder).status == 0
+    assert new.spec("shop_db")
