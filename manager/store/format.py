@@ -15,8 +15,8 @@ _NAMED = 5
 _OLDER_CLUSTERS = 'see "Older clusters" in docs/how-to/upgrade.md'
 NO_ROLLING = (
     f"this cluster comes from a version before Shoal {PREVIOUS_FORMAT.release}, and can't roll to this one. "
-    f"Upgrade it to {PREVIOUS_FORMAT.release} and finalize that first, or stop all its machines and start "
-    f"them on this version: {_OLDER_CLUSTERS}"
+    f"Stop all its machines and start them on this version, or install {PREVIOUS_FORMAT.release} by hand on "
+    f"each and finalize that first: {_OLDER_CLUSTERS}"
 )
 
 
