@@ -97,6 +97,7 @@ def _machines(debian: str) -> list[Part]:
                 "test_an_upgrade_warns_of_replaced_tasks_and_its_advice_keeps_them",
                 "test_upgrades_from_a_manager_with_debian_packages",
             ),
+            "test_versions.py",
         ),
     ]
     if debian == "12":
