@@ -79,7 +79,7 @@ def _machines(debian: str) -> list[Part]:
     resync = "test_sync_faults.py::test_a_node_that_was_away_for_a_minute_gets_only_what_has_changed"
     on_both = [
         part("systemd", "test_machines.py"),
-        part("updates", "test_updates.py"),
+        part("updates", "test_updates.py", "test_versions.py"),
         part(
             "install",
             *_manual(
@@ -97,7 +97,6 @@ def _machines(debian: str) -> list[Part]:
                 "test_an_upgrade_warns_of_replaced_tasks_and_its_advice_keeps_them",
                 "test_upgrades_from_a_manager_with_debian_packages",
             ),
-            "test_versions.py",
         ),
     ]
     if debian == "12":
